@@ -5,6 +5,7 @@
 #include "node/engine/shard.h"
 #include "node/types/json/jsonpath.h"
 #include "storage/base/prng.h"
+#include "tests/node/arena_fixture.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
@@ -17,26 +18,6 @@ struct row {
 };
 
 /* ---- the library ----------------------------------------------------------------------------- */
-
-static struct arena arena;
-static uint64_t units, units_at_once_max;
-
-static void count_units(void *argument, uint64_t more)
-{
-    (void)argument;
-    units += more;
-    if (more > units_at_once_max) units_at_once_max = more;
-}
-
-static const struct document_context context = {&arena, count_units, NULL};
-
-static void release(void)
-{
-    struct arena_block *blocks = NULL;
-    for (arena_close(&arena, &blocks); blocks != NULL;) arena_free_some(&blocks);
-    arena = (struct arena){0};
-    units = units_at_once_max = 0;
-}
 
 static struct slice quoted(const char *text)
 {
@@ -269,7 +250,7 @@ TEST(jsonpath, invalid_and_unsupported_syntax_is_rejected_by_name)
         {"$[?(@.a]", "expected `)` at column 8"},
         {"$[?@.a)]", "unmatched `)` at column 8"},
         {"$[?(1)]", "expected a comparison at column 6"},
-        {"$[?(@.a=~'x')]", "regular expressions (=~) are not supported at column 10"},
+        {"$[?(@.a=~'(')]", "missing closing parenthesis at column 13"},
         {"$[?length(@)>1]", "functions are not supported at column 10"},
         {"$[?@[?@.a]]", "a filter within a filter is not supported at column 7"},
         {"$[?!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!@]", "filter is nested too deeply at column 37"},

@@ -318,9 +318,16 @@ struct slice document_string(const struct document_context *context, struct slic
         document_scanner_charge(&in);
     }
     if (in.at == in.end) return content;
-    uint8_t *bytes = arena_alloc(context->arena, content.size);
+    return document_string_into(context, value, arena_alloc(context->arena, content.size));
+}
+
+struct slice document_string_into(const struct document_context *context, struct slice value,
+                                  uint8_t *bytes)
+{
+    const struct slice content = slice_of(value.data + 1, value.size < 2 ? 0 : value.size - 2);
     uint64_t size = 0;
-    for (in = document_scanner_of(context, content); in.at < in.end; document_scanner_charge(&in)) {
+    for (struct document_scanner in = document_scanner_of(context, content); in.at < in.end;
+         document_scanner_charge(&in)) {
         uint32_t point = 0;
         const uint32_t escape_size = *in.at == '\\' ? document_unescape(
                                                           document_between(in.at, in.end), &point)

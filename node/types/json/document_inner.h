@@ -70,6 +70,9 @@ struct slice document_first(const struct document_context *context, struct slice
  * is only fit for iteration. False at the end. */
 bool document_next_container(const struct document_context *context, struct slice *rest,
                              struct slice *container);
+/* Like document_string(). The result is always in @bytes, which has room for the text between the quotes. */
+struct slice document_string_into(const struct document_context *context, struct slice value,
+                                  uint8_t *bytes);
 /* Decodes the escape sequence with which @text begins, and returns its size; 0 if it is invalid. */
 uint32_t document_unescape(struct slice text, uint32_t *point);
 /* Returns the size. */

@@ -29,6 +29,7 @@ struct selection {
     struct lists operand_lists;
     /* Two for each instruction. An absolute path has the same result for every item. */
     struct operand_result *results;
+    struct jsonpath_regex_engine *engine; /* NULL until it is needed. */
 };
 
 bool jsonpath_is_legacy(const struct jsonpath *path)
@@ -39,6 +40,11 @@ bool jsonpath_is_legacy(const struct jsonpath *path)
 bool jsonpath_is_root(const struct jsonpath *path)
 {
     return path->step_count == 0;
+}
+
+bool jsonpath_has_regex(const struct jsonpath *path)
+{
+    return path->regex_count > 0;
 }
 
 struct slice jsonpath_text(const struct jsonpath *path)
@@ -186,6 +192,22 @@ static enum order compare(const struct document_context *context, struct slice a
     return sign < 0 ? ORDER_LESS : sign > 0 ? ORDER_GREATER : ORDER_EQUAL;
 }
 
+static bool is_string(struct operand_result operand)
+{
+    return operand.count == 1 && document_kind_of(operand.first) == DOCUMENT_STRING;
+}
+
+/* As in RedisJSON, an invalid pattern in the document matches nothing. */
+static bool matches_regex(struct selection *selection, int64_t instruction, struct slice subject,
+                          struct slice pattern)
+{
+    const struct jsonpath_regex *regex = selection->path->instructions[instruction].regex;
+    if (selection->engine == NULL)
+        selection->engine = jsonpath_regex_engine(&selection->context, &selection->exceeds_limit);
+    if (regex == NULL) regex = jsonpath_regex_of(selection->engine, pattern);
+    return regex != NULL && jsonpath_regex_matches(selection->engine, regex, subject);
+}
+
 /* An operand without exactly one match is unequal to everything. */
 static bool evaluate_test(struct selection *selection, int64_t instruction, struct slice item)
 {
@@ -193,6 +215,9 @@ static bool evaluate_test(struct selection *selection, int64_t instruction, stru
     const struct operand_result left = evaluate_operand(selection, instruction, 0, item);
     if (opcode == OPCODE_EXISTS) return left.count > 0;
     const struct operand_result right = evaluate_operand(selection, instruction, 1, item);
+    if (opcode == OPCODE_MATCHES)
+        return is_string(left) && is_string(right) &&
+               matches_regex(selection, instruction, left.first, right.first);
     const enum order order = left.count == 1 && right.count == 1
                                  ? compare(&selection->context, left.first, right.first,
                                            opcode >= OPCODE_LESS)

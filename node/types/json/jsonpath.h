@@ -12,7 +12,8 @@ struct jsonpath;
 struct jsonpath_matches {
     struct slice *values; /* In the arena; each borrows from the document. */
     uint64_t count;
-    /* No values are given: the path has too many matches, or would read the document hundreds of times. */
+    /* No values are given: the path has too many matches, would read the document hundreds of times, or has a
+     * regular expression that exceeds a limit. */
     bool exceeds_limit;
 };
 
@@ -21,6 +22,8 @@ const struct jsonpath *jsonpath_parse(const struct document_context *context, st
                                       char error[DOCUMENT_ERROR_SIZE]);
 bool jsonpath_is_legacy(const struct jsonpath *path);
 bool jsonpath_is_root(const struct jsonpath *path);
+/* True if @path uses =~, which release 0.4 cannot parse. */
+bool jsonpath_has_regex(const struct jsonpath *path);
 /* The path in JSONPath syntax. Borrows from @path. */
 struct slice jsonpath_text(const struct jsonpath *path);
 /* @context need not be the one that compiled @path. */

@@ -4,6 +4,7 @@
 
 #include "node/types/json/document_inner.h"
 #include "node/types/json/jsonpath.h"
+#include "node/types/json/jsonpath_regex.h"
 
 /* Pending operators and parentheses. The results of a filter's tests therefore fit in the bits of a u64. */
 #define JSONPATH_NESTING_MAX 32u
@@ -36,6 +37,7 @@ enum jsonpath_opcode {
     OPCODE_AND,
     OPCODE_OR,
     OPCODE_EXISTS,
+    OPCODE_MATCHES,
     OPCODE_EQUAL,
     OPCODE_NOT_EQUAL,
     OPCODE_LESS,
@@ -48,6 +50,7 @@ enum jsonpath_opcode {
 struct jsonpath_instruction {
     enum jsonpath_opcode opcode;
     struct jsonpath_operand operands[2];
+    const struct jsonpath_regex *regex; /* Of OPCODE_MATCHES with a literal string. */
 };
 
 struct jsonpath {
@@ -56,7 +59,7 @@ struct jsonpath {
     struct jsonpath_step *steps, *operand_steps;
     uint32_t step_count;
     struct jsonpath_instruction *instructions;
-    uint32_t instruction_count;
+    uint32_t instruction_count, regex_count;
 };
 
 #endif

@@ -5,6 +5,7 @@
 
 #define INDEX_MAX (INT64_C(1) << 53)
 #define PATH_BYTES_PER_UNIT 16u
+#define REGEXES_MAX 32u
 
 struct step_list {
     struct jsonpath_step *items;
@@ -19,7 +20,9 @@ struct compiler {
     const char *problem; /* The first one; NULL: none. */
     struct jsonpath *path;
     struct step_list steps, operand_steps;
-    struct buf *scratch; /* NULL until it is needed. */
+    struct buf *scratch;                  /* NULL until it is needed. */
+    struct jsonpath_regex_engine *engine; /* Likewise. */
+    bool exceeds_limit;
 };
 
 static bool fail(struct compiler *compiler, const char *problem)
@@ -215,6 +218,22 @@ static struct jsonpath_instruction *emit(struct compiler *compiler, enum jsonpat
     return &path->instructions[path->instruction_count++];
 }
 
+static bool parse_regex(struct compiler *compiler, struct jsonpath_instruction *test)
+{
+    const bool is_literal = is_at(compiler, "'\"");
+    test->opcode = OPCODE_MATCHES;
+    if (++compiler->path->regex_count > REGEXES_MAX)
+        return fail(compiler, "more than 32 regular expressions");
+    if (!parse_operand(compiler, &test->operands[1])) return false;
+    if (!is_literal) return true;
+
+    if (compiler->engine == NULL)
+        compiler->engine = jsonpath_regex_engine(compiler->context, &compiler->exceeds_limit);
+    const struct slice pattern = document_string(compiler->context, test->operands[1].literal);
+    test->regex = jsonpath_regex_compile(compiler->engine, pattern, &compiler->problem);
+    return test->regex != NULL;
+}
+
 static bool parse_test(struct compiler *compiler)
 {
     static const struct {
@@ -225,8 +244,7 @@ static bool parse_test(struct compiler *compiler)
                        {"<", OPCODE_LESS},           {">", OPCODE_GREATER}};
     struct jsonpath_instruction *test = emit(compiler, OPCODE_EXISTS);
     if (!parse_operand(compiler, &test->operands[0])) return false;
-    if (accept_token(compiler, "=~"))
-        return fail(compiler, "regular expressions (=~) are not supported");
+    if (accept_token(compiler, "=~")) return parse_regex(compiler, test);
     for (size_t i = 0; i < sizeof comparisons / sizeof comparisons[0]; i++) {
         if (!accept_token(compiler, comparisons[i].text)) continue;
         test->opcode = comparisons[i].opcode;
