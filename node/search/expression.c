@@ -259,7 +259,7 @@ bool expression_parse(const struct document_context *context, struct slice text,
 
 bool expression_is_true(const struct cell *cell)
 {
-    return cell->kind == CELL_NUMBER ? cell->number != 0 : cell->text.size > 0;
+    return cell->kind == CELL_NUMBER ? cell->number != 0 : cell->text.size > 0 && !cell->is_false;
 }
 
 static bool compare(enum operation operation, struct cell a, struct cell b)

@@ -5,8 +5,8 @@
 #include "node/engine/shard.h"
 #include "node/types/json/jsonpath.h"
 #include "storage/base/prng.h"
-#include "tests/node/arena_fixture.h"
 #include "tests/node/core_fixture.h"
+#include "tests/node/document_fixture.h"
 #include "tests/test.h"
 
 #define SHOP                                                                                       \

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "tests/node/arena_fixture.h"
+#include "tests/node/document_fixture.h"
 #include "tests/test.h"
 
 /* The result as text, or the error. Every property has the value @property. */

@@ -3,7 +3,7 @@
 
 #include "node/types/json/jsonpath.h"
 #include "storage/base/mem.h"
-#include "tests/node/arena_fixture.h"
+#include "tests/node/document_fixture.h"
 #include "tests/test.h"
 
 /* The matches without separators, "limit", or the error. */

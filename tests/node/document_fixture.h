@@ -1,6 +1,6 @@
-/* arena_fixture.h - a document_context that counts work, for tests without a node. */
-#ifndef KV_TESTS_NODE_ARENA_FIXTURE_H
-#define KV_TESTS_NODE_ARENA_FIXTURE_H
+/* document_fixture.h - a document_context that counts work, for tests without a node. */
+#ifndef KV_TESTS_NODE_DOCUMENT_FIXTURE_H
+#define KV_TESTS_NODE_DOCUMENT_FIXTURE_H
 
 #include "node/types/json/document.h"
 
