@@ -7,5 +7,7 @@
 
 /* Parses a longitude and a latitude, separated by a comma or a space. False also if the point is not on the map. */
 bool location_parse(struct slice text, struct geo_point *point);
+/* As geo_cover(), but misses no point of the @circle, whatever its size and place. */
+uint32_t location_cover(const struct geo_shape *circle, struct geo_range ranges[GEO_RANGES_MAX]);
 
 #endif

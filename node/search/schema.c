@@ -220,6 +220,10 @@ static bool parse_field(const struct document_context *context, struct arguments
         return false;
     if (field->kind == SCHEMA_VECTOR && !parse_vector(arguments, schema, field)) return false;
     if (!parse_modifiers(arguments, field)) return false;
+    /* Redis never normalizes the sort values of JSON. */
+    if (schema->version >= SCHEMA_VERSION_2 && schema->type == KEY_JSON &&
+        schema_has(field, SCHEMA_SORTABLE))
+        field->flags |= 1u << SCHEMA_UNF;
     field->is_stemmed = schema->version >= SCHEMA_VERSION_2 && field->kind == SCHEMA_TEXT &&
                         !schema_has(field, SCHEMA_NOSTEM);
     return true;
@@ -240,11 +244,6 @@ static bool add_score_field(const struct document_context *context, struct schem
 }
 
 /* ---- options --------------------------------------------------------------------------------- */
-
-static int compare_words(const void *a, const void *b)
-{
-    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
-}
 
 static void use_default_stop_words(const struct document_context *context, struct schema *schema)
 {
@@ -271,7 +270,7 @@ static bool parse_stop_words(const struct document_context *context, struct argu
         words_append(context, folded, list.at[i], schema->folding);
         schema->stop_words[i] = arena_copy(context->arena, buf_slice(folded));
     }
-    qsort(schema->stop_words, list.left, sizeof *list.at, compare_words);
+    qsort(schema->stop_words, list.left, sizeof *list.at, words_compare);
     return true;
 }
 
@@ -369,7 +368,7 @@ bool schema_find_stop_word(const struct schema *schema, struct slice word, uint3
 {
     if (schema->stop_word_count > DEFAULT_STOP_WORD_COUNT) {
         const struct slice *found = bsearch(&word, schema->stop_words, schema->stop_word_count,
-                                            sizeof word, compare_words);
+                                            sizeof word, words_compare);
         if (found != NULL) *number = (uint32_t)(found - schema->stop_words);
         return found != NULL;
     }

@@ -11,7 +11,7 @@
 #define COPIED_KEY_SIZE_MAX 48u
 #define RARE_POSTINGS_MAX 32u
 #define RECENT_TERMS 1024u
-#define NEW_TERM_UNITS 4u
+#define NEW_TERM_UNITS (4u + STEMMER_UNITS)
 #define POINTER_SIZE sizeof(void *)
 
 /* mem_size() would depend on the allocator's history, and replicas should agree on when they are full. */
@@ -64,6 +64,15 @@ void search_term_number(struct buf *out, uint32_t field, double number)
     buf_u64(out, __builtin_bswap64(element_score_order(number)));
 }
 
+double search_term_geo_score(struct slice bytes)
+{
+    /* The ordered form of a number that is not negative differs only in its sign bit. */
+    const uint64_t bits = element_number(bytes.data + 1) & INT64_MAX;
+    double score = 0;
+    memcpy(&score, &bits, sizeof score);
+    return score;
+}
+
 struct search_term *search_term_of(const struct keydir_entry *entry)
 {
     struct search_term *term = NULL;
@@ -91,6 +100,7 @@ static struct search_term *add_term(struct search_index *index, struct slice byt
     if (index->terms == NULL) index->terms = keydir_create(index->hash_seed);
     keydir_put(index->terms, bytes, slice_of(&term, POINTER_SIZE), 0, 0, 0, (struct place){0},
                NULL);
+    search_stems_add(index, term);
     return term;
 }
 
@@ -192,6 +202,7 @@ static void unlink_terms(const struct document_context *context, struct search_i
         if (occurrence->posting >= SEARCH_UNLINKED) continue;
         remove_posting(index, occurrence);
         if (term->count == 0) {
+            search_stems_remove(index, term);
             (void)keydir_remove(index->terms, search_term_bytes(term), NULL);
             free_postings(index, term);
             retire(index, term, sizeof *term + term->size);
@@ -226,13 +237,21 @@ static void resize_slots(struct search_index *index, uint32_t capacity)
     index->slot_capacity = capacity;
 }
 
-struct search_entry *search_index_entry(struct search_index *index, struct slice key)
+struct search_entry *search_index_find(const struct search_index *index, struct slice key)
 {
     const uint64_t hash = hash64_seeded(key.data, key.size, index->hash_seed);
     HASHTABLE_EACH(struct search_entry, entry, &index->entries, hash, link) {
         if (slice_equal(search_key_of(entry), key)) return entry;
     }
-    struct search_entry *entry = allocate(index, sizeof *entry + key.size);
+    return NULL;
+}
+
+struct search_entry *search_index_entry(struct search_index *index, struct slice key)
+{
+    struct search_entry *entry = search_index_find(index, key);
+    if (entry != NULL) return entry;
+    const uint64_t hash = hash64_seeded(key.data, key.size, index->hash_seed);
+    entry = allocate(index, sizeof *entry + key.size);
     *entry = (struct search_entry){.slot = index->slot_count, .key_size = (uint32_t)key.size};
     memcpy(entry->key, key.data, key.size);
     hashtable_insert(&index->entries, &entry->link, hash);
@@ -287,7 +306,15 @@ struct search_entry *search_index_take(struct search_index *index)
 uint64_t search_index_cost_max(const struct search_draft *draft)
 {
     return draft->data.size + 2 * draft->terms.size +
-           (uint64_t)draft->head->occurrence_count * TERM_OVERHEAD_SIZE;
+           (uint64_t)draft->head->occurrence_count * TERM_OVERHEAD_SIZE +
+           search_stems_cost_max(draft->head->word_count, draft->terms.size);
+}
+
+static uint64_t new_term_cost(const struct search_index *index, struct slice bytes)
+{
+    return TERM_OVERHEAD_SIZE + 2 * bytes.size +
+           (search_stems_may_have(&index->schema, bytes) ? search_stems_cost_max(1, bytes.size)
+                                                         : 0);
 }
 
 uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
@@ -306,7 +333,7 @@ uint64_t search_index_cost(const struct document_context *context, const struct 
         if (recent[hash % RECENT_TERMS] == hash) continue;
         recent[hash % RECENT_TERMS] = hash;
         cost += search_term_find(index, bytes) != NULL ? 2 * POINTER_SIZE
-                                                       : TERM_OVERHEAD_SIZE + 2 * bytes.size;
+                                                       : new_term_cost(index, bytes);
     }
     return cost;
 }
@@ -361,7 +388,7 @@ void search_index_put(const struct document_context *context, struct search_inde
 uint64_t search_index_size(const struct search_index *index)
 {
     return index->size + index->slot_capacity * sizeof *index->slots +
-           index->entries.used * POINTER_SIZE +
+           index->entries.used * POINTER_SIZE + search_stems_size(&index->stems) +
            (index->terms != NULL ? keydir_used(index->terms) : 0);
 }
 
@@ -380,11 +407,13 @@ bool search_index_free_some(struct search_index *index, uint64_t count)
     index->is_freeing_terms = true;
     for (; count > 0 && index->next_term != NULL; count--) {
         struct search_term *term = search_term_of(index->next_term);
+        search_stems_remove(index, term);
         free_postings(index, term);
         release(index, term, sizeof *term + term->size);
         index->next_term = keydir_next(&index->cursor);
     }
     if (index->next_term != NULL) return false;
+    search_stems_close(&index->stems);
     mem_free(index->slots);
     return true;
 }

@@ -14,6 +14,7 @@
 #include "storage/base/hashtable.h"
 #include "storage/index/keydir.h"
 #include "node/search/search_history.h"
+#include "node/search/search_stems.h"
 
 #define SEARCH_TERM_SIZE_MAX 1024u     /* The rest of a longer term is replaced by a hash. */
 #define SEARCH_OCCURRENCES_MAX 2000000 /* Of one document. */
@@ -95,6 +96,7 @@ struct search_index {
     struct search_slot *slots; /* One for each entry, in no order. */
     uint32_t slot_count, slot_capacity;
     struct keydir *terms; /* The values are pointers to the terms. NULL: there never was one. */
+    struct search_stems stems;
     struct search_entry *queue_head, *queue_tail;
     uint64_t queued_count, taken_count; /* Since the start. */
     struct search_document *replaced;   /* While its postings are being removed. */
@@ -115,10 +117,16 @@ struct search_index {
 uint64_t search_term_begin(struct buf *out, uint32_t field);
 void search_term_end(struct buf *out, uint64_t begin);
 void search_term_number(struct buf *out, uint32_t field, double number);
+/* The number in a term of a GEO field. */
+double search_term_geo_score(struct slice bytes);
 
 static inline struct slice search_term_bytes(const struct search_term *term)
 {
     return slice_of(term->bytes, term->size);
+}
+static inline struct slice search_term_text(struct slice bytes)
+{
+    return slice_of(bytes.data + 1, bytes.size - 1);
 }
 /* The term of an @entry of the dictionary. */
 struct search_term *search_term_of(const struct keydir_entry *entry);
@@ -165,6 +173,8 @@ static inline struct slice search_stop_words_of(const struct search_document *do
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
+/* NULL if @key has no entry. */
+struct search_entry *search_index_find(const struct search_index *index, struct slice key);
 /* Returns the entry of @key. If it is new, it must be queued. */
 struct search_entry *search_index_entry(struct search_index *index, struct slice key);
 void search_index_queue_entry(struct search_index *index, struct search_entry *entry);

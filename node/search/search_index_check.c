@@ -136,6 +136,7 @@ void search_index_check(const struct search_index *index, bool is_being_changed)
     /* The fiber may have paused with half of a document's postings in place. No query runs meanwhile. */
     if (is_being_changed) return;
     CHECK(index->replaced == NULL);
+    search_stems_check(index);
 
     struct totals totals = {0};
     for (uint32_t i = 0; i < index->slot_count; i++) {

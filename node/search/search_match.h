@@ -1,20 +1,25 @@
 /* search_match.h - finds the documents of an index that pass a filter, and scores them. Runs in a task.
  *
  * The candidates are the postings of the filter's most selective part, or else all documents. The whole filter is then
- * tested on each, so a query costs in proportion to that part. Scores are Redis' BM25STD. */
+ * tested on each, so a query costs in proportion to that part. */
 #ifndef KV_SEARCH_SEARCH_MATCH_H
 #define KV_SEARCH_SEARCH_MATCH_H
 
 #include "node/engine/jobs/task.h"
 #include "node/search/search_query.h"
 
+/* The ways in which a term can match a SEARCH_WORD. As in Redis, each is scored like a word of its own. Other leaves
+ * have only the first. */
+enum search_form { SEARCH_FORM_EXACT, SEARCH_FORM_STEM, SEARCH_FORM_INFLECTED, SEARCH_FORMS };
+
 struct search_match {
     struct eval *eval;
     const struct search_index *index;
     const struct search_query *query;
-    uint64_t revision;         /* Later changes of the index are undone. */
-    struct search_step *steps; /* One for each node of the filter. */
-    struct search_outcome *stack;
+    uint64_t revision;               /* Later changes of the index are undone. */
+    struct search_step *steps;       /* One for each node of the filter. */
+    struct search_outcome *outcomes; /* Likewise, for the document under test. */
+    struct buf *scratch;
     double average_length; /* 0: scores are not wanted. */
     /* The candidates; NULL: those in the slots of the index. */
     const struct search_document **candidates;
@@ -35,9 +40,9 @@ void search_match_open(struct search_match *match, struct eval *eval,
  * several shards add up. */
 static inline uint64_t search_statistics_count(const struct search_query *query)
 {
-    return 2 + (uint64_t)query->node_count;
+    return 2 + (uint64_t)query->node_count * (query->has_stems ? SEARCH_FORMS : 1);
 }
-void search_match_count(const struct search_match *match, uint64_t *statistics);
+void search_match_count(struct search_match *match, uint64_t *statistics);
 void search_match_use_statistics(struct search_match *match, const uint64_t *statistics);
 
 /* True if the old or the new document of a change after @revision may have passed the filter. */

@@ -1,21 +1,21 @@
 /* search_query.c - an operator-precedence parser. See search_query_inner.h.
  *
- * In dialect 2, negation and a field bind tightest, then intersection, then union. In dialect 1, adjacent words form
- * one operand, and intersection and union have the same precedence. */
-#include <inttypes.h>
+ * Negation and a field bind tightest. In dialect 2, intersection follows, and then union. In dialect 1, adjacent words
+ * form one operand, union precedes intersection, and a field extends over a union of text. An index of version 1 has
+ * only the first of these three rules, and applies both operators from left to right. */
 #include <math.h>
 
 #include "node/search/search_query_inner.h"
 #include "node/types/score.h"
-#include "storage/base/check.h"
 
-#define GROUP SEARCH_ALL /* On the stack, an opening parenthesis. */
+/* On the stack, these stand for an opening parenthesis, and for text fields with their colon. */
+#define GROUP SEARCH_ALL
+#define CONDITION SEARCH_TERMS
 
 /* An operator that waits for its operands. */
 struct pending {
     enum search_node_kind kind;
-    struct search_fields outer; /* Of a group: the text fields to return to. */
-    bool is_condition;          /* The group follows the name of a field. */
+    struct search_fields outer; /* Of a condition: the text fields to return to. */
 };
 
 struct state {
@@ -23,167 +23,6 @@ struct state {
     struct buf *stack;
     struct search_fields fields; /* Where words are looked for. */
 };
-
-/* ---- tokens ---------------------------------------------------------------------------------- */
-
-bool search_syntax_error(const struct search_parser *parser, const char *expected)
-{
-    const struct slice rest = slice_of(parser->text.data + parser->at,
-                                       parser->text.size - parser->at);
-    return arguments_fail(parser->error,
-                          "Syntax error at offset %" PRIu64 " near '%.*s': expected %s. See "
-                          "docs/using/search.md, and put text with punctuation in quotes",
-                          parser->at, ARGUMENTS_SHOW(rest), expected);
-}
-
-bool search_unsupported(const struct search_parser *parser, const char *feature)
-{
-    return arguments_fail(parser->error,
-                          "the query uses %s, which is not supported: see docs/using/search.md",
-                          feature);
-}
-
-uint8_t search_peek(struct search_parser *parser)
-{
-    for (; parser->at < parser->text.size; parser->at++) {
-        const uint8_t byte = parser->text.data[parser->at];
-        if (byte != ' ' && (byte < '\t' || byte > '\r')) return byte;
-    }
-    return 0;
-}
-
-bool search_accept(struct search_parser *parser, const char *text)
-{
-    const uint64_t size = strlen(text);
-    if (search_peek(parser) == 0 || size > parser->text.size - parser->at ||
-        !slice_equal_fold(slice_of(parser->text.data + parser->at, size), text))
-        return false;
-    parser->at += size;
-    return true;
-}
-
-bool search_expect(struct search_parser *parser, const char *text)
-{
-    return search_accept(parser, text) || search_syntax_error(parser, text);
-}
-
-struct slice search_read_word(struct search_parser *parser)
-{
-    const struct slice text = parser->text;
-    const uint64_t begin = parser->at;
-    while (parser->at < text.size && !words_is_separator(text.data[parser->at]))
-        parser->at += text.data[parser->at] == '\\' && parser->at + 1 < text.size ? 2 : 1;
-    document_charge(parser->context, (parser->at - begin) / 128);
-    return slice_of(text.data + begin, parser->at - begin);
-}
-
-bool search_read_value(struct search_parser *parser, struct slice *value)
-{
-    const struct arguments *parameters = &parser->options->parameters;
-    const bool is_parameter = search_accept(parser, "$");
-    const uint64_t begin = parser->at;
-    *value = slice_text("");
-    if (!is_parameter) {
-        while (parser->at < parser->text.size && parser->text.data[parser->at] > ' ' &&
-               strchr("[](){}|,;", parser->text.data[parser->at]) == NULL)
-            parser->at++;
-        *value = slice_of(parser->text.data + begin, parser->at - begin);
-        return value->size > 0 || search_syntax_error(parser, "a value");
-    }
-    const struct slice name = search_read_word(parser);
-    document_charge(parser->context, parameters->left / 32);
-    for (uint32_t i = 0; i + 1 < parameters->left; i += 2) {
-        *value = parameters->at[i + 1];
-        if (slice_equal(parameters->at[i], name)) return true;
-    }
-    return arguments_fail(parser->error, "No such parameter '%.*s': pass it with PARAMS",
-                          ARGUMENTS_SHOW(name));
-}
-
-bool search_read_field(struct search_parser *parser, uint32_t *field)
-{
-    parser->scratch->size = 0;
-    words_append(parser->context, parser->scratch, search_read_word(parser), WORDS_UNESCAPE);
-    const struct slice name = buf_slice(parser->scratch);
-    if (name.size == 0) return search_syntax_error(parser, "the name of a field");
-    *field = schema_find(parser->schema, name);
-    return *field != SCHEMA_NO_FIELD ||
-           arguments_fail(parser->error, "Unknown field '%.*s': FT.INFO lists the fields",
-                          ARGUMENTS_SHOW(name));
-}
-
-/* ---- nodes ----------------------------------------------------------------------------------- */
-
-static uint32_t node_count(const struct search_parser *parser)
-{
-    return (uint32_t)(parser->nodes->size / sizeof(struct search_node));
-}
-
-static struct search_node *node_at(const struct search_parser *parser, uint32_t at)
-{
-    return (struct search_node *)(void *)parser->nodes->data + at;
-}
-
-static bool add_node(struct search_parser *parser, struct search_node node)
-{
-    if (node_count(parser) == SEARCH_QUERY_NODES_MAX)
-        return arguments_fail(parser->error,
-                              "the query has more than %u terms and operators: split it",
-                              SEARCH_QUERY_NODES_MAX);
-    document_charge(parser->context, 1);
-    buf_append(parser->nodes, &node, sizeof node);
-    return true;
-}
-
-bool search_add_leaf(struct search_parser *parser, struct search_node node)
-{
-    node.first = node_count(parser);
-    node.weight = 1;
-    return add_node(parser, node);
-}
-
-static struct search_node *last_node(const struct search_parser *parser)
-{
-    return node_at(parser, node_count(parser) - 1);
-}
-
-/* Removes the subtree whose root is at @root. Its parent does not exist yet. */
-static void drop_noise(struct search_parser *parser, uint32_t root)
-{
-    CHECK(node_at(parser, root)->is_noise);
-    const uint32_t count = node_count(parser);
-    const uint32_t dropped_count = root + 1 - node_at(parser, root)->first;
-    for (uint32_t at = root + 1; at < count; at++) {
-        struct search_node *moved = node_at(parser, at - dropped_count);
-        *moved = *node_at(parser, at);
-        moved->first -= dropped_count;
-    }
-    parser->nodes->size -= dropped_count * sizeof(struct search_node);
-    document_charge(parser->context, (count - root) / 16);
-}
-
-bool search_add_operator(struct search_parser *parser, enum search_node_kind kind)
-{
-    const uint32_t count = node_count(parser);
-    const struct search_node *right = last_node(parser);
-    struct search_node node = {.kind = kind, .first = right->first, .is_noise = right->is_noise};
-
-    if (kind == SEARCH_AND || kind == SEARCH_OR) {
-        const struct search_node *left = node_at(parser, right->first - 1);
-        if (left->is_noise != right->is_noise) {
-            drop_noise(parser, left->is_noise ? right->first - 1 : count - 1);
-            return true;
-        }
-        node.first = left->first;
-    }
-    return add_node(parser, node);
-}
-
-/* The last subtree is the whole condition on a field. Dropping it would widen the filter. */
-static void end_condition(const struct search_parser *parser)
-{
-    last_node(parser)->is_noise = false;
-}
 
 /* ---- operators ------------------------------------------------------------------------------- */
 
@@ -215,34 +54,94 @@ static void keep_exclusions(const struct state *state)
     bool is_in_condition = false;
     for (const struct pending *at = (const void *)state->stack->data; at <= top; at++) {
         is_negated |= at->kind == SEARCH_NOT;
-        is_in_condition |= at->is_condition;
+        is_in_condition |= at->kind == CONDITION;
     }
     if (!is_negated || !is_in_condition) return;
 
-    last_node(parser)->is_noise = false;
-    if (top->kind == SEARCH_OR) node_at(parser, last_node(parser)->first - 1)->is_noise = false;
+    search_last_node(parser)->is_noise = false;
+    if (top->kind == SEARCH_OR)
+        search_node_at(parser, search_last_node(parser)->first - 1)->is_noise = false;
 }
 
-/* Applies the operators of the current group that bind at least as tightly as @kind. */
-static bool reduce(struct state *state, enum search_node_kind kind)
+/* Applies the last operator. */
+static bool pop(struct state *state)
 {
-    if (state->parser->options->dialect == 1) kind = SEARCH_OR;
-    for (const struct pending *top = top_of(state);
-         top != NULL && top->kind != GROUP && top->kind <= kind; top = top_of(state)) {
-        keep_exclusions(state);
-        if (!search_add_operator(state->parser, top->kind)) return false;
-        state->stack->size -= sizeof *top;
+    const struct pending top = *top_of(state);
+    keep_exclusions(state);
+    state->stack->size -= sizeof top;
+    if (top.kind != CONDITION) return search_add_operator(state->parser, top.kind);
+
+    /* Dropping the whole condition on a field would widen the filter. */
+    search_last_node(state->parser)->is_noise = false;
+    search_last_node(state->parser)->is_closed = true;
+    state->fields = top.outer;
+    return true;
+}
+
+static bool has_operator(const struct state *state)
+{
+    return state->stack->size > 0 && top_of(state)->kind != GROUP;
+}
+
+/* Applies all operators of the current group. */
+static bool reduce(struct state *state)
+{
+    while (has_operator(state)) {
+        if (!pop(state)) return false;
     }
     return true;
 }
 
+/* True if @token may precede a leaf. @kind is then its operator. */
+static bool is_prefix(const struct search_token *token, enum search_node_kind *kind)
+{
+    *kind = search_token_is(token, "-")   ? SEARCH_NOT
+            : search_token_is(token, "~") ? SEARCH_OPTIONAL
+                                          : GROUP;
+    return *kind != GROUP || search_token_is(token, "(");
+}
+
+static bool is_field_next(const struct search_parser *parser)
+{
+    struct search_tokenizer ahead = parser->input;
+    for (enum search_node_kind kind;;) {
+        const struct search_token token = search_token_next(&ahead, SEARCH_MODE_EXPRESSION);
+        if (!is_prefix(&token, &kind))
+            return token.kind == SEARCH_TOKEN_FIELD || token.kind == SEARCH_TOKEN_MISSING;
+    }
+}
+
+/* True if the binary operator @next, which has been consumed, takes the last operand away from @pending. */
+static bool binds_tighter(const struct search_parser *parser, enum search_node_kind next,
+                          enum search_node_kind pending)
+{
+    if (parser->options->dialect >= 2) return next == SEARCH_AND && pending == SEARCH_OR;
+    if (parser->schema->version == SCHEMA_VERSION_1 || next != SEARCH_OR) return false;
+    return pending == SEARCH_AND || (pending == CONDITION && !is_field_next(parser));
+}
+
+static bool parse_operator(struct state *state)
+{
+    const enum search_node_kind kind = search_accept(state->parser, "|") ? SEARCH_OR : SEARCH_AND;
+    while (has_operator(state) && !binds_tighter(state->parser, kind, top_of(state)->kind)) {
+        if (!pop(state)) return false;
+    }
+    return push(state, kind);
+}
+
 /* ---- operands -------------------------------------------------------------------------------- */
 
-static bool parse_words(struct search_parser *parser, const struct search_fields *fields)
+static bool is_word_next(const struct search_parser *parser)
 {
-    const bool is_word = search_peek(parser) != '"';
+    const struct search_token token = search_peek(parser, SEARCH_MODE_EXPRESSION);
+    return token.kind == SEARCH_TOKEN_WORD && !token.is_open_start;
+}
+
+static bool parse_words(struct search_parser *parser, const struct search_token *first,
+                        const struct search_fields *fields)
+{
     if (!search_parse_text(parser, fields)) return false;
-    while (parser->options->dialect == 1 && is_word && !words_is_separator(search_peek(parser))) {
+    while (parser->options->dialect == 1 && first->quote != '"' && is_word_next(parser)) {
         if (!search_parse_text(parser, fields) || !search_add_operator(parser, SEARCH_AND))
             return false;
     }
@@ -260,107 +159,115 @@ static bool wrong_kind(const struct search_parser *parser, uint32_t field)
                           ARGUMENTS_SHOW(wrong->name), forms[wrong->kind]);
 }
 
-/* What follows an @. @is_complete is false if that only opens a group. */
-static bool parse_field(struct state *state, bool *is_complete)
+/* What follows the name of a @field that is not TEXT. */
+static bool parse_condition(struct search_parser *parser, uint32_t field)
+{
+    const enum schema_kind kind = parser->schema->fields[field].kind;
+    if (!search_accept(parser, ":"))
+        return kind == SCHEMA_NUMERIC ? search_parse_comparison(parser, field)
+                                      : search_syntax_error(parser, ":");
+    if (!search_accept(parser, kind == SCHEMA_TAG ? "{" : "[")) return wrong_kind(parser, field);
+    if (kind == SCHEMA_TAG) return search_parse_tags(parser, field);
+    if (kind == SCHEMA_GEO) return search_parse_circle(parser, field);
+    return (kind == SCHEMA_NUMERIC ? search_parse_range : search_parse_radius)(parser, field);
+}
+
+/* The names after that of the first TEXT @field, and the colon. */
+static bool begin_text_condition(struct state *state, uint32_t field)
 {
     struct search_parser *parser = state->parser;
     struct search_fields fields = {0};
-    uint32_t field = 0;
-    if (!search_read_field(parser, &field)) return false;
-    const enum schema_kind kind = parser->schema->fields[field].kind;
-    if (kind == SCHEMA_NUMERIC && search_peek(parser) != ':')
-        return search_parse_comparison(parser, field);
-    if (kind != SCHEMA_TEXT) {
-        if (!search_expect(parser, ":")) return false;
-        if (!search_accept(parser, kind == SCHEMA_TAG ? "{" : "["))
-            return wrong_kind(parser, field);
-        if (kind == SCHEMA_GEO) return search_unsupported(parser, "a GEO field");
-        if (kind == SCHEMA_TAG) return search_parse_tags(parser, field);
-        return (kind == SCHEMA_NUMERIC ? search_parse_range : search_parse_radius)(parser, field);
-    }
     for (;;) {
-        fields.bits[field / 64] |= UINT64_C(1) << field % 64;
+        fields.bits[field / 64] |= state->fields.bits[field / 64] & UINT64_C(1) << field % 64;
         if (!search_accept(parser, "|")) break;
-        if (!search_read_field(parser, &field)) return false;
+        if (!search_read_field(parser, SEARCH_TOKEN_WORD, &field)) return false;
         if (parser->schema->fields[field].kind != SCHEMA_TEXT) return wrong_kind(parser, field);
     }
-    for (uint32_t i = 0; i < sizeof fields.bits / sizeof fields.bits[0]; i++)
-        fields.bits[i] &= state->fields.bits[i];
-    if (!search_expect(parser, ":")) return false;
-    if (search_peek(parser) == '{' || search_peek(parser) == '[') return wrong_kind(parser, field);
-    if (search_accept(parser, "-") && !push(state, SEARCH_NOT)) return false;
-    if (!search_accept(parser, "(")) {
-        if (!parse_words(parser, &fields)) return false;
-        end_condition(parser);
-        return true;
-    }
-    *is_complete = false;
-    if (!push(state, GROUP)) return false;
-    top_of(state)->is_condition = true;
+    if (!search_expect(parser, ":") || !push(state, CONDITION)) return false;
     state->fields = fields;
-    return true;
-}
-
-static bool parse_missing(struct search_parser *parser)
-{
-    uint32_t field = 0;
-    return search_expect(parser, "@") && search_read_field(parser, &field) &&
-           search_expect(parser, ")") &&
-           search_add_leaf(parser, (struct search_node){.kind = SEARCH_MISSING, .field = field});
+    const struct search_token next = search_peek(parser, SEARCH_MODE_TEXT);
+    return (!search_token_is(&next, "{") && !search_token_is(&next, "[")) ||
+           wrong_kind(parser, field);
 }
 
 /* Parses one leaf, with the prefixes and parentheses before it. */
 static bool parse_operand(struct state *state)
 {
     struct search_parser *parser = state->parser;
-    for (;;) {
-        const uint8_t byte = search_peek(parser);
-        bool is_complete = true;
-        if (byte == '(' || byte == '-' || byte == '~') {
-            parser->at++;
-            if (!push(state, byte == '(' ? GROUP : byte == '-' ? SEARCH_NOT : SEARCH_OPTIONAL))
-                return false;
-        } else if (search_accept(parser, "@")) {
-            if (!parse_field(state, &is_complete)) return false;
-            if (is_complete) return true;
-        } else if (search_accept(parser, "ismissing(")) {
-            return parse_missing(parser);
-        } else if (byte == '*' && (parser->at + 1 == parser->text.size ||
-                                   words_is_separator(parser->text.data[parser->at + 1]))) {
-            parser->at++;
+    for (enum search_mode mode = SEARCH_MODE_EXPRESSION;;) {
+        const struct search_token token = search_peek(parser, mode);
+        enum search_node_kind kind;
+        uint32_t field = 0;
+        if (is_prefix(&token, &kind)) {
+            parser->input.at = token.end;
+            if (!push(state, kind)) return false;
+            if (kind == GROUP) mode = SEARCH_MODE_EXPRESSION;
+        } else if (token.kind == SEARCH_TOKEN_FIELD && mode == SEARCH_MODE_EXPRESSION) {
+            if (!search_read_field(parser, token.kind, &field)) return false;
+            if (parser->schema->fields[field].kind != SCHEMA_TEXT)
+                return parse_condition(parser, field);
+            if (!begin_text_condition(state, field)) return false;
+            mode = SEARCH_MODE_TEXT;
+        } else if (token.kind == SEARCH_TOKEN_MISSING && mode == SEARCH_MODE_EXPRESSION) {
+            return search_read_field(parser, token.kind, &field) &&
+                   search_add_leaf(parser,
+                                   (struct search_node){.kind = SEARCH_MISSING, .field = field});
+        } else if (search_token_is(&token, "*")) {
+            parser->input.at = token.end;
             return search_add_leaf(parser, (struct search_node){.kind = SEARCH_ALL});
         } else {
-            return parse_words(parser, &state->fields);
+            return parse_words(parser, &token, &state->fields);
         }
     }
 }
 
+/* ---- suffixes -------------------------------------------------------------------------------- */
+
 static bool set_weight(struct search_parser *parser, struct slice value)
 {
-    const uint32_t count = node_count(parser);
-    const uint32_t first = node_at(parser, count - 1)->first;
+    const uint32_t count = search_node_count(parser);
+    const uint32_t first = search_node_at(parser, count - 1)->first;
     double weight = 0;
     if (!score_parse(value, &weight) || !isfinite(weight) || weight < 0)
         return search_syntax_error(parser, "a weight that is not negative");
-    for (uint32_t at = first; at < count; at++) node_at(parser, at)->weight *= weight;
+    for (uint32_t at = first; at < count; at++) search_node_at(parser, at)->weight *= weight;
     document_charge(parser->context, (count - first) / 64);
     return true;
 }
 
-/* After the opening brace: $name: value; ... They belong to the KNN clause, or else to the last subtree. */
+static bool set_order(const struct search_parser *parser, struct slice value,
+                      struct search_proximity *proximity)
+{
+    proximity->is_in_order = slice_equal_fold(value, "true") || slice_equal_fold(value, "1");
+    return proximity->is_in_order || slice_equal_fold(value, "false") ||
+           slice_equal_fold(value, "0") ||
+           search_syntax_error(parser, "true or false for $inorder");
+}
+
+/* An attribute belongs to the KNN clause, or else to the last subtree. */
+static bool set_attribute(struct search_parser *parser, struct slice name, struct slice value)
+{
+    if (parser->query->vector != NULL)
+        return search_set_vector_attribute(parser, NULL, name, value);
+    struct search_node *node = search_last_node(parser);
+    struct search_proximity ignored = {0};
+    struct search_proximity *proximity = node->kind == SEARCH_AND ? &node->proximity : &ignored;
+    node->is_closed = true;
+    if (slice_equal_fold(name, "weight")) return set_weight(parser, value);
+    if (slice_equal_fold(name, "slop")) return search_parse_slop(value, proximity, parser->error);
+    if (slice_equal_fold(name, "inorder")) return set_order(parser, value, proximity);
+    return search_set_vector_attribute(parser, node, name, value);
+}
+
+/* After the opening brace: $name: value; ... */
 static bool parse_attributes(struct search_parser *parser)
 {
-    struct search_node *node = parser->query->vector == NULL
-                                   ? node_at(parser, node_count(parser) - 1)
-                                   : NULL;
     while (!search_accept(parser, "}")) {
+        struct slice name;
         struct slice value;
-        if (!search_expect(parser, "$")) return false;
-        const struct slice name = search_read_word(parser);
-        if (!search_expect(parser, ":") || !search_read_value(parser, &value)) return false;
-        if (node != NULL && slice_equal_fold(name, "weight")
-                ? !set_weight(parser, value)
-                : !search_set_vector_attribute(parser, node, name, value))
+        if (!search_read_name(parser, SEARCH_TOKEN_PARAMETER, "$attribute", &name) ||
+            !search_expect(parser, ":") || !search_read_value(parser, &value) ||
+            !set_attribute(parser, name, value))
             return false;
         (void)search_accept(parser, ";"); /* It is optional. */
     }
@@ -375,7 +282,8 @@ static bool may_begin_knn(const struct state *state)
     for (uint64_t i = 0; i < state->stack->size / sizeof *stack; i++) {
         if (stack[i].kind == GROUP && !is_filter)
             return search_unsupported(state->parser, "KNN within a union or negation");
-        is_filter &= stack[i].kind == GROUP || stack[i].kind == SEARCH_AND;
+        is_filter &= stack[i].kind == GROUP || stack[i].kind == CONDITION ||
+                     stack[i].kind == SEARCH_AND;
     }
     return true;
 }
@@ -385,12 +293,11 @@ static bool parse_suffixes(struct state *state)
 {
     struct search_parser *parser = state->parser;
     for (;;) {
-        if (search_peek(parser) == ')') {
-            if (!reduce(state, SEARCH_OR)) return false;
+        const struct search_token token = search_peek(parser, SEARCH_MODE_EXPRESSION);
+        if (search_token_is(&token, ")")) {
+            if (!reduce(state)) return false;
             if (top_of(state) == NULL) return search_syntax_error(parser, "no closing parenthesis");
-            parser->at++;
-            if (top_of(state)->is_condition) end_condition(parser);
-            state->fields = top_of(state)->outer;
+            parser->input.at = token.end;
             state->stack->size -= sizeof(struct pending);
         } else if (!search_accept(parser, "=>")) {
             return true;
@@ -401,6 +308,25 @@ static bool parse_suffixes(struct state *state)
             return false;
         }
     }
+}
+
+/* ---- the query ------------------------------------------------------------------------------- */
+
+static bool is_at_end(const struct search_parser *parser)
+{
+    return search_peek(parser, SEARCH_MODE_EXPRESSION).kind == SEARCH_TOKEN_END;
+}
+
+static bool parse_expression(struct state *state)
+{
+    struct search_parser *parser = state->parser;
+    for (;;) {
+        if (!parse_operand(state) || !parse_suffixes(state)) return false;
+        if (is_at_end(parser)) break;
+        if (parser->query->vector != NULL) return search_syntax_error(parser, "the end after KNN");
+        if (!parse_operator(state)) return false;
+    }
+    return reduce(state) && (state->stack->size == 0 || search_syntax_error(parser, ")"));
 }
 
 static bool select_fields(const struct search_parser *parser, struct search_fields *fields)
@@ -427,7 +353,10 @@ bool search_query_parse(const struct document_context *context, const struct sch
                                    .schema = schema,
                                    .options = options,
                                    .query = query,
-                                   .text = text.size > 0 ? text : slice_text(""),
+                                   .input = {.context = context,
+                                             .text = text.size > 0 ? text : slice_text(""),
+                                             .version = schema->version,
+                                             .dialect = options->dialect},
                                    .nodes = arena_buf(context->arena),
                                    .scratch = arena_buf(context->arena),
                                    .terms = arena_buf(context->arena),
@@ -440,20 +369,15 @@ bool search_query_parse(const struct document_context *context, const struct sch
         return arguments_fail(error, "a query has at most %u bytes: pass vectors with PARAMS",
                               SEARCH_QUERY_SIZE_MAX);
     if (!select_fields(&parser, &state.fields)) return false;
-    for (;;) {
-        if (!parse_operand(&state) || !parse_suffixes(&state)) return false;
-        if (search_peek(&parser) == 0 && parser.at == text.size) break;
-        if (query->vector != NULL) return search_syntax_error(&parser, "the end after KNN");
-        const enum search_node_kind kind = search_accept(&parser, "|") ? SEARCH_OR : SEARCH_AND;
-        if (!reduce(&state, kind) || !push(&state, kind)) return false;
-    }
-    if (!reduce(&state, SEARCH_OR)) return false;
-    if (state.stack->size > 0) return search_syntax_error(&parser, ")");
-    if (last_node(&parser)->is_noise) {
-        drop_noise(&parser, node_count(&parser) - 1);
+    if (!is_at_end(&parser) && !parse_expression(&state)) return false;
+
+    /* A query that is empty, or has only stop words, matches nothing. */
+    if (search_node_count(&parser) == 0 || search_last_node(&parser)->is_noise) {
+        parser.nodes->size = 0;
         if (!search_add_leaf(&parser, (struct search_node){.kind = SEARCH_TERMS})) return false;
     }
-    query->nodes = node_at(&parser, 0);
-    query->node_count = node_count(&parser);
+    if (!search_apply_options(&parser)) return false;
+    query->nodes = search_node_at(&parser, 0);
+    query->node_count = search_node_count(&parser);
     return true;
 }

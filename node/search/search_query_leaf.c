@@ -1,27 +1,14 @@
 /* search_query_leaf.c - see search_query_inner.h. */
-#include <math.h>
-
 #include "node/search/search_query_inner.h"
 #include "node/search/stop_words.h"
-#include "node/types/score.h"
 
-/* A word or tag, in the form that its terms have. */
-struct pattern {
+/* A leaf before it has a field. */
+struct leaf {
+    struct search_node node;
+    /* The word or tag, or the prefix of a range, in the form that terms have. A phrase is in parser.words. */
     struct slice text;
-    bool is_open_start, is_open_end; /* It has a * there. */
+    struct slice stem;
 };
-
-static bool is_next(const struct search_parser *parser, uint8_t byte)
-{
-    return parser->at < parser->text.size && parser->text.data[parser->at] == byte;
-}
-
-static bool take(struct search_parser *parser, uint8_t byte)
-{
-    const bool is_there = is_next(parser, byte);
-    parser->at += is_there;
-    return is_there;
-}
 
 static struct slice normalize(const struct search_parser *parser, struct slice text, uint32_t flags)
 {
@@ -30,15 +17,15 @@ static struct slice normalize(const struct search_parser *parser, struct slice t
     return arena_copy(parser->context->arena, buf_slice(parser->scratch));
 }
 
-/* ---- terms ----------------------------------------------------------------------------------- */
-
-/* Adds parser.scratch to the terms of the current leaf. */
-static void keep_term(const struct search_parser *parser)
+/* How a parameter or a quoted tag loses its backslashes. */
+static uint32_t literal_escapes(const struct search_parser *parser,
+                                const struct search_token *token)
 {
-    const struct slice term = arena_copy(parser->context->arena, buf_slice(parser->scratch));
-    buf_append(parser->terms, &term, sizeof term);
-    document_charge(parser->context, 1 + term.size / 256);
+    if (parser->schema->version >= SCHEMA_VERSION_2) return WORDS_UNESCAPE_PUNCTUATION;
+    return token->kind == SEARCH_TOKEN_PARAMETER ? 0 : WORDS_UNESCAPE;
 }
+
+/* ---- terms ----------------------------------------------------------------------------------- */
 
 static void add_term(const struct search_parser *parser, uint32_t field, struct slice text)
 {
@@ -46,7 +33,7 @@ static void add_term(const struct search_parser *parser, uint32_t field, struct 
     (void)search_term_begin(parser->scratch, field);
     buf_append(parser->scratch, text.data, text.size);
     search_term_end(parser->scratch, 0);
-    keep_term(parser);
+    search_keep_term(parser);
 }
 
 /* Adds the first term after all those that begin with parser.scratch. */
@@ -61,207 +48,220 @@ static void add_successor(const struct search_parser *parser)
     } else {
         memset(buf_extend(term, SEARCH_TERM_SIZE_MAX + 16), 0xFF, SEARCH_TERM_SIZE_MAX + 16);
     }
-    keep_term(parser);
+    search_keep_term(parser);
 }
 
-/* Makes a leaf of the terms from the byte offset @begin of parser.terms on, and removes them. */
-static bool add_terms(struct search_parser *parser, struct search_node node, uint64_t begin)
+static uint64_t word_count(const struct search_parser *parser)
 {
-    const struct slice terms = arena_copy(
-        parser->context->arena, slice_of(parser->terms->data + begin, parser->terms->size - begin));
-    parser->terms->size = begin;
-    node.terms = (const void *)terms.data;
-    node.term_count = (uint32_t)(terms.size / sizeof terms);
-    return search_add_leaf(parser, node);
+    return parser->words->size / sizeof(struct slice);
 }
 
-static bool add_leaf(struct search_parser *parser, enum search_node_kind kind, uint32_t field,
-                     uint64_t begin)
+static struct slice word_at(const struct search_parser *parser, uint64_t at)
 {
-    return add_terms(parser, (struct search_node){.kind = kind, .field = field}, begin);
+    return ((const struct slice *)(const void *)parser->words->data)[at];
 }
 
-static bool add_pattern(struct search_parser *parser, uint32_t field, struct pattern pattern)
+static bool add_in_field(struct search_parser *parser, const struct leaf *leaf, uint32_t field)
 {
     const uint64_t begin = parser->terms->size;
-    const bool is_exact = !pattern.is_open_start && !pattern.is_open_end;
-    if (!is_exact && pattern.text.size >= SEARCH_TERM_SIZE_MAX)
+    struct search_node node = leaf->node;
+    node.field = field;
+    if (node.kind == SEARCH_STOP_WORDS) return search_add_leaf(parser, node);
+    if (node.kind == SEARCH_WORD && !parser->schema->fields[field].is_stemmed)
+        node.kind = SEARCH_TERMS;
+
+    if (node.kind == SEARCH_PHRASE) {
+        for (uint64_t i = 0; i < word_count(parser); i++)
+            add_term(parser, field, word_at(parser, i));
+    } else {
+        add_term(parser, field, leaf->text);
+    }
+    if (node.kind == SEARCH_WORD) add_term(parser, field, leaf->stem);
+    if (node.kind >= SEARCH_FUZZY) add_successor(parser);
+    return search_add_terms(parser, node, begin);
+}
+
+/* Makes the @leaf for a wildcard or a @token with a *. @text is normalized. */
+static bool make_pattern(const struct search_parser *parser, const struct search_token *token,
+                         struct slice text, struct leaf *leaf)
+{
+    *leaf = (struct leaf){.node = {.kind = SEARCH_RANGE, .pattern = text}, .text = text};
+    if (text.size >= SEARCH_TERM_SIZE_MAX)
         return search_unsupported(parser, "a * next to 1,024 bytes or more");
-    add_term(parser, field, pattern.is_open_start ? slice_text("") : pattern.text);
-    if (is_exact) return add_leaf(parser, SEARCH_TERMS, field, begin);
-    add_successor(parser);
-    if (!pattern.is_open_start || pattern.text.size == 0)
-        return add_leaf(parser, SEARCH_RANGE, field, begin);
-    buf_append(parser->terms, &pattern.text, sizeof pattern.text);
-    return add_leaf(parser, pattern.is_open_end ? SEARCH_INFIX : SEARCH_SUFFIX, field, begin);
+    if (token->kind == SEARCH_TOKEN_WILDCARD) {
+        leaf->node.kind = SEARCH_WILDCARD;
+        leaf->text = pattern_wildcard_prefix(text);
+    } else if (token->is_open_start && text.size > 0) {
+        leaf->node.kind = token->is_open_end ? SEARCH_INFIX : SEARCH_SUFFIX;
+        leaf->text.size = 0;
+    }
+    return true;
+}
+
+static bool is_pattern(const struct search_token *token)
+{
+    return token->kind == SEARCH_TOKEN_WILDCARD || search_token_is_open(token);
 }
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
-/* After the opening @quote. @text keeps its backslashes. */
-static bool read_quoted(struct search_parser *parser, uint8_t quote, struct slice *text)
+static bool add_in_fields(struct search_parser *parser, const struct leaf *leaf,
+                          const struct search_fields *fields)
 {
-    const uint64_t begin = parser->at;
-    while (parser->at < parser->text.size && !is_next(parser, quote))
-        parser->at += is_next(parser, '\\') && parser->at + 1 < parser->text.size ? 2 : 1;
-    *text = slice_of(parser->text.data + begin, parser->at - begin);
-    return take(parser, quote) || search_syntax_error(parser, "a closing quote");
+    uint32_t count = 0;
+    parser->query->has_text |= leaf->node.kind != SEARCH_STOP_WORDS;
+    for (uint32_t field = 0; field < parser->schema->field_count; field++) {
+        if ((fields->bits[field / 64] >> field % 64 & 1) == 0) continue;
+        if (!add_in_field(parser, leaf, field)) return false;
+        if (count++ == 0) continue;
+        if (!search_add_operator(parser, SEARCH_OR)) return false;
+        search_last_node(parser)->joins_fields = true;
+        search_last_node(parser)->is_closed = true;
+    }
+    /* Without a text field, nothing matches. */
+    const struct search_node nothing = {.kind = SEARCH_TERMS, .is_noise = leaf->node.is_noise};
+    return count > 0 || search_add_leaf(parser, nothing);
 }
 
-/* Adds @word to parser.stop_words if it is one. @position counts the other words before it. */
-static bool take_stop_word(const struct search_parser *parser, struct slice word, uint64_t position)
+static struct slice normalize_word(const struct search_parser *parser,
+                                   const struct search_token *token, struct slice word)
+{
+    uint32_t escapes = token->kind == SEARCH_TOKEN_WILDCARD ? 0 : WORDS_UNESCAPE;
+    if (token->kind == SEARCH_TOKEN_PARAMETER) escapes = literal_escapes(parser, token);
+    return normalize(parser, word, escapes | parser->schema->folding);
+}
+
+/* Adds @word to parser.words or parser.stop_words. */
+static void add_word(const struct search_parser *parser, struct slice word)
 {
     uint32_t number = 0;
-    if (!schema_find_stop_word(parser->schema, word, &number)) return false;
-    /* No document has a longer phrase. */
-    if (position <= SEARCH_OCCURRENCES_MAX)
-        stop_words_append(parser->stop_words, (uint32_t)position, number);
-    return true;
-}
-
-/* Splits @text as a document's text is split, and returns the number of @words that are not stop words. */
-static uint32_t split(const struct search_parser *parser, struct slice text, struct slice **words)
-{
-    struct buf *list = parser->words;
-    struct slice word = text;
-    list->size = 0;
-    if (text.size == 0) buf_append(list, &word, sizeof word);
-    while (words_next(parser->context, &text, &word)) {
-        word = normalize(parser, word, WORDS_UNESCAPE | parser->schema->folding);
-        if (!take_stop_word(parser, word, list->size / sizeof word))
-            buf_append(list, &word, sizeof word);
-        document_charge(parser->context, 1);
+    document_charge(parser->context, 1);
+    if (!schema_find_stop_word(parser->schema, word, &number)) {
+        buf_append(parser->words, &word, sizeof word);
+    } else if (word_count(parser) <= SEARCH_OCCURRENCES_MAX) { /* No document has more. */
+        stop_words_append(parser->stop_words, (uint32_t)word_count(parser), number);
     }
-    *words = (void *)list->data;
-    return (uint32_t)(list->size / sizeof word);
 }
 
-/* Reads text such as covid-19, 3.5 or don't, which a document has as several words. */
-static struct slice read_compound(struct search_parser *parser)
+/* Splits @token as a document's text is split. A parameter is one word. */
+static void split(const struct search_parser *parser, const struct search_token *token)
 {
-    const uint64_t begin = parser->at;
-    while (search_read_word(parser).size > 0 && parser->at + 1 < parser->text.size &&
-           !words_is_separator(parser->text.data[parser->at + 1]) &&
-           (take(parser, '-') || take(parser, '.') || take(parser, '\'')))
-        document_charge(parser->context, 1);
-    return slice_of(parser->text.data + begin, parser->at - begin);
-}
-
-/* Sets @words and @count as split(), unless the text is a parameter or has a *. It is then in @pattern. */
-static bool read_unquoted(struct search_parser *parser, struct pattern *pattern,
-                          struct slice **words, uint32_t *count)
-{
-    if (is_next(parser, '%')) return search_unsupported(parser, "fuzzy matching (%word%)");
-    if (search_accept(parser, "w'")) return search_unsupported(parser, "a wildcard (w'pattern')");
-    pattern->is_open_start = take(parser, '*');
-    const bool is_parameter = is_next(parser, '$');
-    struct slice text = read_compound(parser);
-    if (is_parameter && !search_read_value(parser, &text)) return false;
-    if (!is_parameter && text.size == 0 && !pattern->is_open_start)
-        return search_syntax_error(parser, "a word");
-    pattern->is_open_end = take(parser, '*');
-    const bool is_exact = !pattern->is_open_start && !pattern->is_open_end;
-    if (is_parameter) {
-        pattern->text = normalize(parser, text, parser->schema->folding);
-        *count = !is_exact || !take_stop_word(parser, pattern->text, 0);
-    } else if (is_exact) {
-        *count = split(parser, text, words);
+    struct slice text = token->text;
+    parser->words->size = parser->stop_words->size = 0;
+    if (token->kind == SEARCH_TOKEN_PARAMETER) {
+        add_word(parser, normalize_word(parser, token, text));
+    } else if (text.size == 0) {
+        buf_append(parser->words, &text, sizeof text);
     } else {
-        struct slice word = text;
-        if (words_next(parser->context, &text, &word) && text.size > 0)
-            return search_unsupported(parser, "a * next to text with punctuation");
-        pattern->text = normalize(parser, word, WORDS_UNESCAPE | parser->schema->folding);
+        for (struct slice word; words_next(parser->context, &text, &word);)
+            add_word(parser, normalize_word(parser, token, word));
+    }
+}
+
+static void add_stem(const struct search_parser *parser, struct leaf *leaf)
+{
+    const struct search_query_options *options = parser->options;
+    if (options->is_verbatim || parser->schema->version == SCHEMA_VERSION_1) return;
+    document_charge(parser->context, (uint64_t)2 * STEMMER_UNITS);
+    struct sb_stemmer *stemmer = stemmer_create(
+        options->language != NULL ? options->language : parser->schema->language);
+    leaf->stem = arena_copy(parser->context->arena, stemmer_stem(stemmer, leaf->text));
+    stemmer_destroy(stemmer);
+    leaf->node.kind = SEARCH_WORD;
+    parser->query->has_stems = true;
+}
+
+/* A word or a phrase. */
+static bool add_words(struct search_parser *parser, const struct search_token *token,
+                      const struct search_fields *fields)
+{
+    struct leaf leaf = {.node.kind = SEARCH_PHRASE};
+    split(parser, token);
+    if (parser->stop_words->size > 0)
+        leaf.node.stop_words = arena_copy(parser->context->arena, buf_slice(parser->stop_words));
+
+    if (word_count(parser) == 0) {
+        leaf.node.kind = SEARCH_STOP_WORDS;
+        leaf.node.is_noise = token->kind == SEARCH_TOKEN_WORD && token->quote == 0 &&
+                             !(parser->options->keeps_stop_words && parser->stop_words->size > 0);
+    } else if (word_count(parser) == 1 && parser->stop_words->size == 0) {
+        leaf.node.kind = SEARCH_TERMS;
+        leaf.text = word_at(parser, 0);
+        if (token->kind != SEARCH_TOKEN_QUOTED && leaf.text.size <= STEMMER_WORD_SIZE_MAX)
+            add_stem(parser, &leaf);
+    }
+    return add_in_fields(parser, &leaf, fields);
+}
+
+static bool add_token(struct search_parser *parser, const struct search_token *token,
+                      const struct search_fields *fields)
+{
+    struct leaf leaf;
+    if (!is_pattern(token)) return add_words(parser, token, fields);
+    return make_pattern(parser, token, normalize_word(parser, token, token->text), &leaf) &&
+           add_in_fields(parser, &leaf, fields);
+}
+
+/* A compound with a *, such as covid-1*, needs all of its words. */
+static bool add_open_compound(struct search_parser *parser, const struct search_token *token,
+                              const struct search_fields *fields)
+{
+    struct slice rest = token->text;
+    struct slice next;
+    if (!words_next(parser->context, &rest, &next)) return add_token(parser, token, fields);
+    for (bool is_first = true, is_last = false; !is_last; is_first = false) {
+        struct search_token part = {.kind = SEARCH_TOKEN_WORD, .text = next};
+        is_last = !words_next(parser->context, &rest, &next);
+        part.is_open_start = is_first && token->is_open_start;
+        part.is_open_end = is_last && token->is_open_end;
+        if (!add_token(parser, &part, fields)) return false;
+        search_last_node(parser)->is_noise = false;
+        if (!is_first && !search_add_operator(parser, SEARCH_AND)) return false;
     }
     return true;
 }
 
-static bool add_phrase(struct search_parser *parser, struct search_node node,
-                       const struct slice *words, uint32_t count)
+/* After the first %. */
+static bool parse_fuzzy(struct search_parser *parser, const struct search_fields *fields)
 {
-    node.kind = count > 0 ? SEARCH_PHRASE : SEARCH_STOP_WORDS;
-    if (count == 0) return search_add_leaf(parser, node);
-    for (uint32_t i = 0; i < count; i++) add_term(parser, node.field, words[i]);
-    return add_terms(parser, node, 0);
+    struct search_token token;
+    uint32_t distance = 1;
+    while (distance < PATTERN_DISTANCE_MAX && search_accept(parser, "%")) distance++;
+    if (!search_read_text(parser, SEARCH_MODE_TEXT, "a word within one to three %", &token))
+        return false;
+    if (is_pattern(&token)) return search_unsupported(parser, "a * in a fuzzy word");
+    for (uint32_t i = 0; i < distance; i++) {
+        if (!search_expect(parser, "%")) return false;
+    }
+
+    struct pattern_fuzzy *fuzzy = arena_alloc(parser->context->arena, sizeof *fuzzy);
+    if (!pattern_fuzzy_init(fuzzy, normalize_word(parser, &token, token.text), distance))
+        return search_unsupported(parser, "a fuzzy word of more than 128 characters");
+    const struct leaf leaf = {.node = {.kind = SEARCH_FUZZY, .fuzzy = fuzzy},
+                              .text = slice_text("")};
+    return add_in_fields(parser, &leaf, fields);
 }
 
 bool search_parse_text(struct search_parser *parser, const struct search_fields *fields)
 {
-    const uint8_t first = search_peek(parser);
-    const bool is_quoted = take(parser, '"') || take(parser, '\'');
-    struct pattern pattern = {0};
-    struct slice *words = &pattern.text;
-    uint32_t count = 1;
-    parser->stop_words->size = 0;
-    if (is_quoted) {
-        if (!read_quoted(parser, first, &pattern.text)) return false;
-        count = split(parser, pattern.text, &words);
-    } else if (!read_unquoted(parser, &pattern, &words, &count)) {
-        return false;
-    }
-
-    struct search_node node = {.kind = SEARCH_TERMS,
-                               .is_noise = count == 0 && !is_quoted && first != '$'};
-    if (parser->stop_words->size > 0)
-        node.stop_words = arena_copy(parser->context->arena, buf_slice(parser->stop_words));
-    const bool is_word = count == 1 && node.stop_words.size == 0;
-    if (is_word) pattern.text = words[0];
-    if (count > 0) parser->query->has_text = true;
-
-    uint32_t field_count = 0;
-    for (uint32_t field = 0; field < parser->schema->field_count; field++) {
-        if ((fields->bits[field / 64] >> field % 64 & 1) == 0) continue;
-        node.field = field;
-        if (!(is_word ? add_pattern(parser, field, pattern)
-                      : add_phrase(parser, node, words, count)))
-            return false;
-        if (field_count++ > 0 && !search_add_operator(parser, SEARCH_OR)) return false;
-    }
-    /* Without a text field, nothing matches. */
-    return field_count > 0 || search_add_leaf(parser, node);
+    struct search_token token;
+    if (search_accept(parser, "%")) return parse_fuzzy(parser, fields);
+    if (!search_read_text(parser, SEARCH_MODE_TEXT, "a word", &token)) return false;
+    if (token.kind == SEARCH_TOKEN_WORD && search_token_is_open(&token))
+        return add_open_compound(parser, &token, fields);
+    return add_token(parser, &token, fields);
 }
 
 /* ---- tags ------------------------------------------------------------------------------------ */
 
-/* Unlike in Redis, only the bytes that would end a tag need a backslash. */
-static struct slice read_bare_tag(struct search_parser *parser, bool *is_open_end)
+static struct slice normalize_tag(const struct search_parser *parser,
+                                  const struct schema_field *field,
+                                  const struct search_token *token)
 {
-    const uint64_t begin = parser->at;
-    uint64_t end = begin;
-    while (parser->at < parser->text.size && !is_next(parser, '|') && !is_next(parser, '}')) {
-        const bool is_escaped = is_next(parser, '\\') && parser->at + 1 < parser->text.size;
-        const bool is_space = is_next(parser, ' ');
-        if (!is_space) *is_open_end = is_next(parser, '*');
-        parser->at += is_escaped ? 2 : 1;
-        if (!is_space) end = parser->at - *is_open_end;
-    }
-    return slice_of(parser->text.data + begin, end - begin);
-}
-
-static bool read_tag(struct search_parser *parser, uint32_t field, struct pattern *pattern)
-{
-    uint32_t flags = schema_has(&parser->schema->fields[field], SCHEMA_CASESENSITIVE)
-                         ? 0
-                         : parser->schema->folding;
-    const uint8_t quote = search_peek(parser);
-    if (search_accept(parser, "w'")) return search_unsupported(parser, "a wildcard (w'pattern')");
-    pattern->is_open_start = take(parser, '*');
-    if (is_next(parser, '$')) {
-        if (!search_read_value(parser, &pattern->text)) return false;
-        pattern->is_open_end = take(parser, '*');
-    } else if (!pattern->is_open_start && (take(parser, '"') || take(parser, '\''))) {
-        if (!read_quoted(parser, quote, &pattern->text)) return false;
-        pattern->is_open_end = take(parser, '*');
-        flags |= WORDS_UNESCAPE;
-    } else {
-        pattern->text = read_bare_tag(parser, &pattern->is_open_end);
-        if (pattern->text.size == 0 && !pattern->is_open_start)
-            return search_syntax_error(parser, "a tag");
-        flags |= WORDS_UNESCAPE;
-    }
-    pattern->text = normalize(parser, pattern->text, flags);
-    /* The tags of documents are trimmed too. */
-    if (!pattern->is_open_start && !pattern->is_open_end) pattern->text = words_trim(pattern->text);
-    return true;
+    uint32_t flags = schema_has(field, SCHEMA_CASESENSITIVE) ? 0 : field->folding;
+    if (token->kind != SEARCH_TOKEN_WILDCARD)
+        flags |= token->kind == SEARCH_TOKEN_WORD ? WORDS_UNESCAPE : literal_escapes(parser, token);
+    return normalize(parser, token->text, flags);
 }
 
 /* All exact tags share one leaf, so that a long list costs a binary search for each candidate. */
@@ -269,79 +269,21 @@ bool search_parse_tags(struct search_parser *parser, uint32_t field)
 {
     uint32_t leaf_count = 0;
     do {
-        struct pattern pattern = {0};
-        if (!read_tag(parser, field, &pattern)) return false;
-        if (!pattern.is_open_start && !pattern.is_open_end) {
-            add_term(parser, field, pattern.text);
-        } else if (!add_pattern(parser, field, pattern) ||
+        struct search_token token;
+        struct leaf leaf;
+        if (!search_read_text(parser, SEARCH_MODE_TAG, "a tag", &token)) return false;
+        const struct slice tag = normalize_tag(parser, &parser->schema->fields[field], &token);
+        if (!is_pattern(&token)) {
+            add_term(parser, field, words_trim(tag)); /* The tags of documents are trimmed too. */
+        } else if (!make_pattern(parser, &token, tag, &leaf) ||
+                   !add_in_field(parser, &leaf, field) ||
                    (leaf_count++ > 0 && !search_add_operator(parser, SEARCH_OR))) {
             return false;
         }
     } while (search_accept(parser, "|"));
     if (!search_expect(parser, "}")) return false;
     if (parser->terms->size == 0) return true;
-    return add_leaf(parser, SEARCH_TERMS, field, 0) &&
+    return search_add_terms(parser, (struct search_node){.kind = SEARCH_TERMS, .field = field},
+                            0) &&
            (leaf_count == 0 || search_add_operator(parser, SEARCH_OR));
-}
-
-/* ---- numbers --------------------------------------------------------------------------------- */
-
-struct bound {
-    double number;
-    bool is_exclusive;
-};
-
-static bool read_bound(struct search_parser *parser, struct bound *bound)
-{
-    struct slice text;
-    bound->is_exclusive = search_accept(parser, "(");
-    const bool is_negated = search_accept(parser, "-$");
-    parser->at -= is_negated;
-    const uint64_t begin = parser->at;
-    if (!search_read_value(parser, &text)) return false;
-    if (!score_parse(text, &bound->number)) {
-        parser->at = begin;
-        return search_syntax_error(parser, "a number");
-    }
-    if (is_negated) bound->number = -bound->number;
-    return true;
-}
-
-static bool add_range(struct search_parser *parser, uint32_t field, struct bound low,
-                      struct bound high)
-{
-    for (uint32_t i = 0; i < 2; i++) {
-        parser->scratch->size = 0;
-        search_term_number(parser->scratch, field, (i == 0 ? low : high).number);
-        /* A longer term follows the number itself. */
-        if (i == 0 ? low.is_exclusive : !high.is_exclusive) buf_u8(parser->scratch, 0);
-        keep_term(parser);
-    }
-    return add_leaf(parser, SEARCH_RANGE, field, 0);
-}
-
-bool search_parse_range(struct search_parser *parser, uint32_t field)
-{
-    struct bound low = {0};
-    if (!read_bound(parser, &low)) return false;
-    struct bound high = low;
-    (void)search_accept(parser, ","); /* It is optional. */
-    return (search_peek(parser) == ']' || read_bound(parser, &high)) &&
-           search_expect(parser, "]") && add_range(parser, field, low, high);
-}
-
-bool search_parse_comparison(struct search_parser *parser, uint32_t field)
-{
-    const uint8_t sign = search_peek(parser);
-    struct bound bound = {0};
-    if (sign == 0 || strchr("=!<>", sign) == NULL)
-        return search_syntax_error(parser, ":[min max] or a comparison");
-    parser->at++;
-    const bool has_equal = take(parser, '=');
-    if (!has_equal && (sign == '=' || sign == '!')) return search_syntax_error(parser, "=");
-    if (!read_bound(parser, &bound)) return false;
-    bound.is_exclusive = !has_equal;
-    return add_range(parser, field, sign == '<' ? (struct bound){.number = -INFINITY} : bound,
-                     sign == '>' ? (struct bound){.number = INFINITY} : bound) &&
-           (sign != '!' || search_add_operator(parser, SEARCH_NOT));
 }

@@ -8,7 +8,7 @@ static bool read_vector(struct search_parser *parser, uint32_t field, const floa
 {
     const struct vector_format *format = &parser->schema->fields[field].vector;
     struct slice blob;
-    if (search_peek(parser) != '$')
+    if (search_peek(parser, SEARCH_MODE_VALUE).kind != SEARCH_TOKEN_PARAMETER)
         return search_syntax_error(parser, "a parameter with the vector");
     if (!search_read_value(parser, &blob)) return false;
     float *decoded = arena_alloc(parser->context->arena, format->dimensions * sizeof *decoded);
@@ -70,7 +70,7 @@ bool search_set_vector_attribute(struct search_parser *parser, struct search_nod
         (!slice_equal_fold(name, "YIELD_DISTANCE_AS") && !slice_equal_fold(name, "AS")))
         return arguments_fail(parser->error,
                               "the query uses the attribute '%.*s', which is not supported there: "
-                              "see docs/using/search.md",
+                              "see docs/reference/search-queries.md",
                               ARGUMENTS_SHOW(name));
     if (node == NULL) return name_distance(parser, value);
     if (parser->query->distance_name.size > 0) return search_unsupported(parser, "two distances");
@@ -88,8 +88,7 @@ bool search_parse_knn(struct search_parser *parser)
     if (!slice_int64(value, &count) || count < 0)
         return search_syntax_error(parser, "a number of neighbors");
     query->neighbor_count = (uint64_t)count;
-    if (!search_expect(parser, "@") || !search_read_field(parser, &query->vector_field))
-        return false;
+    if (!search_read_field(parser, SEARCH_TOKEN_FIELD, &query->vector_field)) return false;
     const struct schema_field *field = &parser->schema->fields[query->vector_field];
     if (field->kind != SCHEMA_VECTOR)
         return arguments_fail(parser->error, "KNN needs a VECTOR field, but '%.*s' is %s",
@@ -101,9 +100,9 @@ bool search_parse_knn(struct search_parser *parser)
     buf_text(parser->scratch, "_score");
     query->distance_name = arena_copy(parser->context->arena, buf_slice(parser->scratch));
     while (!search_accept(parser, "]")) {
-        const struct slice name = search_read_word(parser);
-        if (name.size == 0) return search_syntax_error(parser, "]");
-        if (!search_read_value(parser, &value) ||
+        struct slice name;
+        if (!search_read_name(parser, SEARCH_TOKEN_WORD, "]", &name) ||
+            !search_read_value(parser, &value) ||
             !search_set_vector_attribute(parser, NULL, name, value))
             return false;
     }

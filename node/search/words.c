@@ -64,6 +64,11 @@ bool words_next(const struct document_context *context, struct slice *text, stru
     return true;
 }
 
+int words_compare(const void *a, const void *b)
+{
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+}
+
 struct slice words_trim(struct slice text)
 {
     while (text.size > 0 && is_space(text.data[0])) text = slice_of(text.data + 1, text.size - 1);

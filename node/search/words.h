@@ -9,6 +9,8 @@ bool words_is_separator(uint8_t byte);
 /* Consumes the next @word of @text, which Unicode's white space and punctuation also end. It keeps its backslashes,
  * which make the following character part of it. False at the end. */
 bool words_next(const struct document_context *context, struct slice *text, struct slice *word);
+/* Compares two slices, for qsort() and bsearch(). */
+int words_compare(const void *a, const void *b);
 /* Returns @text without white space at either end. */
 struct slice words_trim(struct slice text);
 /* Consumes one character of @text, which is not empty. Returns its code point, or the negative of a byte that is not

@@ -91,6 +91,15 @@ static double along_meridian(struct geo_point from, struct geo_point to)
     return EARTH_RADIUS * fabs(to.latitude * DEGREE - from.latitude * DEGREE);
 }
 
+double geo_unit(struct slice name)
+{
+    if (slice_equal_fold(name, "m")) return 1;
+    if (slice_equal_fold(name, "km")) return 1000;
+    if (slice_equal_fold(name, "ft")) return 0.3048;
+    if (slice_equal_fold(name, "mi")) return 1609.34;
+    return 0;
+}
+
 double geo_distance(struct geo_point from, struct geo_point to)
 {
     const double east = sin((to.longitude * DEGREE - from.longitude * DEGREE) / 2);

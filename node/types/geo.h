@@ -9,6 +9,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "storage/base/bytes.h"
+
 #define GEO_HASH_SIZE 11u
 #define GEO_RANGES_MAX 9u
 
@@ -40,6 +42,8 @@ double geo_score(struct geo_point point);
 struct geo_point geo_point_of(double score);
 /* Writes the standard geohash, whose grid includes the poles. The text is not NUL-terminated. */
 void geo_hash(struct geo_point point, char text[GEO_HASH_SIZE]);
+/* The metres in the unit with this @name, or 0 if there is none. */
+double geo_unit(struct slice name);
 /* Metres along a great circle. */
 double geo_distance(struct geo_point from, struct geo_point to);
 

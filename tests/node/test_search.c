@@ -31,15 +31,15 @@ TEST(search, words_prefixes_and_phrases)
     open_with_documents();
     EXPECT_TEXT(find("*"), "4 k4 k1 k2 k3");
     EXPECT_TEXT(find("FOX"), "2 k1 k2");
-    EXPECT_TEXT(find("@t:fox"), "1 k1");
-    EXPECT_TEXT(find("@t|u:(fox foxes)"), "1 k2");
+    EXPECT_TEXT(find("@t:\"fox\""), "1 k1");
+    EXPECT_TEXT(find("@t|u:(fox \"foxes\")"), "1 k2");
     EXPECT_TEXT(find("@t:fox*"), "2 k1 k2");
     EXPECT_TEXT(ask("FT.SEARCH i @u:fox INFIELDS 1 t"), "0");
     EXPECT_TEXT(find("*xes | *rge*"), "2 k2 k3");
     EXPECT_TEXT(find("\"quick brown\""), "1 k1");
     EXPECT_TEXT(find("\"the brown quick\""), "0");
     EXPECT_TEXT(find("the"), "0");
-    EXPECT_TEXT(find("the (a | foxes) -the"), "1 k2");
+    EXPECT_TEXT(find("the (a | \"foxes\") -the"), "1 k2");
     EXPECT_TEXT(find("\xC3\xA4rger a\\-b"), "1 k3");
     EXPECT_TEXT(find("ismissing(@t) | ismissing(@v)"), "1 k4");
     fixture_close(&node);
@@ -119,7 +119,7 @@ TEST(search, punctuation_splits_documents_and_queries_alike)
     EXPECT_TEXT(find("covid-19 v3.5 \u03bf\u03c2"), "1 k6");
     EXPECT_TEXT(find("covid -19"), "1 k7");
     EXPECT_TEXT(find("19-covid"), "0");
-    EXPECT_HAS(find("covid-1*"), "punctuation");
+    EXPECT_TEXT(find("covid-1*"), "1 k6");
     fixture_close(&node);
 }
 
@@ -200,9 +200,10 @@ TEST(search, scores_are_bm25)
     EXPECT_TEXT(ask("FT.SEARCH i fox NOCONTENT"), "2 k2 k1"); /* The field u has more weight. */
     /* One of four documents has the word. It has 3 words, and all have 9. */
     const double score = log(1 + 3.5 / 1.5) * 2.2 / (1 + 1.2 * (0.25 + 0.75 * 3 / 2.25));
-    const char *reply = ask("FT.SEARCH i @t:fox WITHSCORES NOCONTENT");
+    const char *reply = ask("FT.SEARCH i @t:fox VERBATIM WITHSCORES NOCONTENT");
     EXPECT_TRUE(fabs(strtod(reply + strlen("1 k1 "), NULL) - score) < 1e-9);
-    EXPECT_TEXT(ask("FT.SEARCH i '(@t:fox=>{$weight:9}) | @u:fox' NOCONTENT DIALECT 2"), "2 k1 k2");
+    EXPECT_TEXT(ask("FT.SEARCH i '(@t:fox=>{$weight:9}) | @u:fox' VERBATIM NOCONTENT DIALECT 2"),
+                "2 k1 k2");
     fixture_close(&node);
 }
 
@@ -259,9 +260,18 @@ TEST(search, both_commands_sort_alike)
     ask("JSON.SET k2 $ '{\"a\":\"apple\",\"b\":[\"zz\"]}'");
     ask("JSON.SET k3 $ '{\"a\":\"cherry\",\"b\":[\"b\"]}'");
     EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY b"), "3 k3 k1 k2");
-    EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY a"), "3 k2 k1 k3");
-    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @a"), "3 a apple a Banana a cherry");
-    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 2 @a DESC LIMIT 1 1"), "3 a Banana");
+    EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY a"), "3 k1 k2 k3");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @a"), "3 a Banana a apple a cherry");
+
+    /* SORTABLE ignores case only in hashes. */
+    ask("FT.CREATE h SCHEMA a TEXT SORTABLE");
+    ask("HSET h1 a Banana");
+    ask("HSET h2 a apple");
+    ask("HSET h3 a cherry");
+    EXPECT_TEXT(ask("FT.SEARCH h * NOCONTENT SORTBY a"), "3 h2 h1 h3");
+    EXPECT_TEXT(ask("FT.AGGREGATE h * LOAD 1 a SORTBY 1 @a"), "3 a apple a Banana a cherry");
+    EXPECT_TEXT(ask("FT.AGGREGATE h * LOAD 1 a SORTBY 2 @a DESC LIMIT 1 1"), "3 a Banana");
+
     EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @b MAX 1"), "3 b b");
     EXPECT_TEXT(ask("FT.AGGREGATE i * FILTER 1 SORTBY 1 @b MAX 1"), "3 b b");
     fixture_close(&node);
@@ -276,9 +286,9 @@ TEST(search, an_aggregation_loads_only_the_rows_within_its_limit)
     uint64_t turns[2];
     for (uint32_t i = 0; i < 2; i++) {
         const uint64_t before = node.core->stats.turns_total;
-        EXPECT_TEXT(
-            ask("FT.AGGREGATE i * %s SORTBY 2 @n ASC MAX 2 LOAD 1 g", i == 0 ? "" : "FILTER 1"),
-            "400 n 0 g g0 n 1 g g1");
+        EXPECT_TEXT(ask("FT.AGGREGATE i * %s SORTBY 2 @n ASC MAX 2 LOAD 1 g",
+                        i == 0 ? "" : "LIMIT 0 400 FILTER 1"),
+                    "400 n 0 g g0 n 1 g g1");
         turns[i] = node.core->stats.turns_total - before;
     }
     EXPECT_TRUE(2 * turns[0] < turns[1]);
@@ -299,16 +309,16 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.CREATE i SCHEMA a TEXT", "Index already exists"},
         {"FT.ALTER i SCHEMA DROP a TEXT", "does not support"},
         {"FT.AGGREGATE i * SORTBY 1 @n DESC", "count of SORTBY"},
-        {"FT.SEARCH i * FILTER n 1 2", "FILTER"},
+        {"FT.SEARCH i * FILTER t 1 2", "needs a NUMERIC field"},
         {"FT.AGGREGATE i * APPLY @n*2 AS x LOAD 3 g AS n", "more than once"},
         {"FT.SEARCH i 'fox | (red=>[KNN 1 @v $q])' " ORIGIN, "KNN within"},
         {"FT.SEARCH j *", "no such index"},
         {"FT.DROPINDEX j", "Unknown Index name"},
-        {"FT.SEARCH i * SLOP 1", "'SLOP'"},
+        {"FT.SEARCH i * EXPANDER x", "'EXPANDER'"},
         {"FT.SEARCH i * DIALECT 3", "DIALECT"},
-        {"FT.SEARCH i fox SCORER TFIDF", "'TFIDF'"},
-        {"FT.SEARCH i %fox%", "fuzzy"},
-        {"FT.SEARCH i fox=>{$slop:1}", "'slop'"},
+        {"FT.SEARCH i fox SCORER BM25STD.NORM", "'BM25STD.NORM'"},
+        {"FT.SEARCH i %fox*%", "fuzzy"},
+        {"FT.SEARCH i fox=>{$phonetic:true}", "'phonetic'"},
         {"FT.SEARCH i @x:fox", "Unknown field 'x'"},
         {"FT.SEARCH i @g:red", "write @g:{tag}"},
         {"FT.SEARCH i (fox", "Syntax error"},
@@ -316,8 +326,8 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.SEARCH i '*=>[KNN 1 @v $q]' PARAMS 2 q abc", "blob size (3)"},
         {"FT.SEARCH i '*=>[KNN 1 @v $q]'", "No such parameter 'q'"},
         {"FT.AGGREGATE i * WITHCURSOR", "'WITHCURSOR'"},
-        {"FT.AGGREGATE i * GROUPBY 0 REDUCE QUANTILE 2 n 1", "'QUANTILE'"},
         {"FT.AGGREGATE i * APPLY title(@t) AS x", "title"},
+        {"FT.AGGREGATE i * GROUPBY 0 REDUCE HLL_SUM 1 n", "'HLL_SUM'"},
         {"EVAL \"return redis.call('FT.SEARCH', 'i', '*')\" 0", "not allowed"}};
     open_with_documents();
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)

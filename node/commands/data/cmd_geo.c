@@ -25,10 +25,8 @@ static struct geo_point read_point(struct eval *eval, uint32_t at)
 /* Returns the unit's length in metres. */
 static double read_unit(struct eval *eval, uint32_t at)
 {
-    if (slice_equal_fold(eval->args[at], "m")) return 1;
-    if (slice_equal_fold(eval->args[at], "km")) return 1000;
-    if (slice_equal_fold(eval->args[at], "ft")) return 0.3048;
-    if (slice_equal_fold(eval->args[at], "mi")) return 1609.34;
+    const double unit = geo_unit(eval->args[at]);
+    if (unit > 0) return unit;
     task_fail(eval, "ERR unsupported unit provided. please use M, KM, FT, MI");
 }
 
