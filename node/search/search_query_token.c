@@ -157,8 +157,8 @@ static bool read_phrase(struct search_tokenizer *input, struct search_token *tok
     return (is_empty || !ignores_single_quotes(input)) && read_quoted(input, '\'', token);
 }
 
-/* Text with an optional * at either end. In version 1, a * next to a quote is a token of its own, and so is one before a
- * parameter unless it follows a field. */
+/* Text with an optional * at either end. In version 1, a * next to a quote is a token of its own, and so is one before
+ * a parameter unless it follows a field. */
 static bool read_text(struct search_tokenizer *input, enum search_mode mode,
                       struct search_token *token)
 {

@@ -7,7 +7,7 @@
 
 bool stemmer_parse_language(struct arguments *arguments, const char **language)
 {
-    /* Not sb_stemmer_list(), because all members must accept the same definitions. */
+    /* Not the library's list, because all members must accept the same definitions. */
     static const char *const names[] = {
         "arabic",  "armenian", "basque",     "catalan", "danish",    "dutch",      "english",
         "finnish", "french",   "german",     "greek",   "hindi",     "hungarian",  "indonesian",

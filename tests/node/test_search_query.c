@@ -109,7 +109,7 @@ TEST(search_query, punctuation_without_a_meaning_separates_words)
                                           "*$w",
                                           "tcp.i*",
                                           "red ismissing ( @u )",
-                                          "@t:~none red",
+                                          "red @t:~none",
                                           "@n:[-$x,+$x]",
                                           "@n <= .5"};
     OPEN("", "red trail boot, TCP/IP", "hat");
@@ -317,7 +317,7 @@ static uint64_t turns_of(const char *query, const char *expected)
 TEST(search_query, circles_and_fuzzy_words_skip_most_terms)
 {
     OPEN("", "fox");
-    for (uint32_t i = 1; i < 800; i++) ask("HSET k%u t word%u p %u,%u", i, i, i % 40, i / 40);
+    for (uint32_t i = 1; i < 2400; i++) ask("HSET k%u t word%u p %u,%u", i, i, i % 40, i / 40);
     EXPECT_TEXT(find("fox"), "1 k0");
     node.config.slice_units = 32;
     const uint64_t scan_turns = turns_of("*ox", "1 k0");
