@@ -183,13 +183,15 @@ static bool parse_modifiers(struct arguments *arguments, struct schema_field *fi
     }
 }
 
-static bool parse_path(const struct document_context *context, struct schema_field *field,
-                       char *error)
+static bool parse_path(const struct document_context *context, const struct schema *schema,
+                       struct schema_field *field, char *error)
 {
     char reason[DOCUMENT_ERROR_SIZE];
     field->path = jsonpath_parse(context, field->identifier, reason);
-    return field->path != NULL || arguments_fail(error, "Invalid JSONPath '%.*s': %s",
-                                                 ARGUMENTS_SHOW(field->identifier), reason);
+    if (field->path == NULL)
+        return arguments_fail(error, "Invalid JSONPath '%.*s': %s",
+                              ARGUMENTS_SHOW(field->identifier), reason);
+    return !jsonpath_has_regex(field->path) || schema_require_version_2(schema, "=~", error);
 }
 
 static bool parse_field(const struct document_context *context, struct arguments *arguments,
@@ -209,7 +211,8 @@ static bool parse_field(const struct document_context *context, struct arguments
     if (schema_find(schema, field->name) != SCHEMA_NO_FIELD)
         return arguments_fail(arguments->error, "Duplicate field in schema - %.*s",
                               ARGUMENTS_SHOW(field->name));
-    if (schema->type == KEY_JSON && !parse_path(context, field, arguments->error)) return false;
+    if (schema->type == KEY_JSON && !parse_path(context, schema, field, arguments->error))
+        return false;
     if (arguments->left == 0)
         return arguments_fail(arguments->error,
                               "the field '%.*s' needs a type: TEXT, TAG, NUMERIC, GEO or VECTOR",
@@ -240,7 +243,7 @@ static bool add_score_field(const struct document_context *context, struct schem
                                    .is_score = true};
     if (field->identifier.size > SCHEMA_NAME_SIZE_MAX)
         return arguments_fail(error, "SCORE_FIELD has at most %u bytes", SCHEMA_NAME_SIZE_MAX);
-    return schema->type != KEY_JSON || parse_path(context, field, error);
+    return schema->type != KEY_JSON || parse_path(context, schema, field, error);
 }
 
 /* ---- options --------------------------------------------------------------------------------- */

@@ -220,9 +220,12 @@ TEST(search_query, version_1_keeps_the_nodes_of_release_0_4)
 
 TEST(search_query, version_1_rejects_the_definitions_that_release_0_4_cannot_parse)
 {
-    static const char *const definitions[] = {
-        "LANGUAGE english SCHEMA t TEXT", "FILTER 1 SCHEMA t TEXT", "SCORE_FIELD s SCHEMA t TEXT",
-        "NOFREQS SCHEMA t TEXT", "SCHEMA p GEO"};
+    static const char *const definitions[] = {"LANGUAGE english SCHEMA t TEXT",
+                                              "FILTER 1 SCHEMA t TEXT",
+                                              "SCORE_FIELD s SCHEMA t TEXT",
+                                              "NOFREQS SCHEMA t TEXT",
+                                              "SCHEMA p GEO",
+                                              "ON JSON SCHEMA $[?(@=~'x')] TAG"};
     for (size_t i = 0; i < COUNT_OF(definitions); i++)
         EXPECT_HAS(parse_version_1(definitions[i], "*"), "all members run 0.5");
 }
