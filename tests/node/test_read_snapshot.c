@@ -294,8 +294,7 @@ static void begin_with_documents(void)
     begin();
     EXPECT_TEXT(ask("ft.create i prefix 1 doc: schema t text g tag n numeric"), "+OK ");
     repeat(1000, FILL_HASH);
-    repeat(600, "c('hset', " LONG_KEY ", 't', 'all word' .. i .. ' all runs w' .. i .. 'walked', "
-                "'g', i % 3, 'n', i)");
+    repeat(600, "c('hset', " LONG_KEY ", 't', 'all word' .. i .. ' all', 'g', i % 3, 'n', i)");
     settle();
 }
 
@@ -312,8 +311,6 @@ TEST(read_snapshot, a_search_finds_and_scores_the_documents_of_its_snapshot)
     static const char *const searches[] = {
         "ft.search i all withscores limit 0 700",
         "ft.search i 'word1*|word22|\"all word33\"|*5' withscores limit 0 700",
-        "ft.search i 'w11walks|w22walked|w33walk|w44walk|running|%word12%' withscores limit 0 700",
-        "ft.search i 'run all' slop 0 scorer tfidf withscores limit 0 700",
         "ft.search i '@g:{0|2} -@n:[100 200]' sortby n limit 0 700",
         "ft.aggregate i * groupby 1 @g reduce sum 1 @n as s"};
     for (uint32_t i = 0; i < 3 * sizeof searches / sizeof searches[0]; i++) {
@@ -334,6 +331,27 @@ TEST(read_snapshot, a_search_finds_and_scores_the_documents_of_its_snapshot)
             const int reader = i % 3 == 2 ? 2 - step : step;
             expect_resumed(READER + reader, expected[reader]);
         }
+        end_with_fallbacks(0);
+    }
+}
+
+TEST(read_snapshot, stems_and_fuzzy_words_match_terms_that_have_left_the_dictionary)
+{
+    static const char *const queries[] = {"w11walks|w22walked|w33walk|w44walk", "running|%word12%",
+                                          "'run all' slop 0 scorer tfidf"};
+    for (uint32_t i = 0; i < sizeof queries / sizeof queries[0]; i++) {
+        char read[256];
+        (void)snprintf(read, sizeof read,
+                       "multi\r\nhkeys k\r\nft.search i %s withscores limit 0 700\r\nexec",
+                       queries[i]);
+        begin_with_documents();
+        repeat(600, "c('hset', " LONG_KEY ", 't', 'word' .. i .. ' all runs w' .. i .. 'walked')");
+        settle();
+        char *expected = suspend(READER, read, 0);
+        assert_non_null(strstr(expected, "w22walked"));
+        change_documents();
+        settle();
+        expect_resumed(READER, expected);
         end_with_fallbacks(0);
     }
 }
