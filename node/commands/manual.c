@@ -64,8 +64,8 @@ static const struct manual_family families[] = {
      "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim"},
     {"Search tools", "not supported: docs/using/search.md lists the search commands",
      "ft.add ft.config ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain "
-     "ft.explaincli ft.get ft.hybrid ft.mget ft.profile ft.spellcheck ft.sugadd ft.sugdel "
-     "ft.sugget ft.suglen ft.syndump ft.synupdate ft.tagvals"},
+     "ft.explaincli ft.get ft.mget ft.profile ft.spellcheck ft.sugadd ft.sugdel "
+     "ft.sugget ft.suglen ft.syndump ft.synupdate"},
     {"Server control", "send SIGTERM to stop a node, and use INFO or KV.DOCTOR to inspect it",
      "debug shutdown"},
 };

@@ -1,8 +1,10 @@
 /* aggregate.h - the pipeline of FT.AGGREGATE: LOAD, GROUPBY with REDUCE, APPLY, FILTER, SORTBY and LIMIT.
  *
  * A row has one cell for each property. The inputs are the properties that come from the document: those of LOAD, and
- * any other name that a step uses before the first GROUPBY. In a split database, the pipeline runs on the merged
- * rows. */
+ * any other name that a step uses before the first GROUPBY.
+ *
+ * The head of the pipeline runs in each shard, on one match at a time: the leading APPLY and FILTER steps, and then a
+ * GROUPBY or a limit. The other steps run on the merged groups or rows. */
 #ifndef KV_SEARCH_AGGREGATE_H
 #define KV_SEARCH_AGGREGATE_H
 
@@ -16,10 +18,18 @@
 struct aggregate_property {
     struct slice name;
     bool is_input;
+    bool is_early; /* The head needs it of every match. */
     /* Of an input. */
     struct slice identifier;          /* What LOAD names; empty: the name must be in the schema. */
     const struct schema_field *field; /* NULL: it is not in the schema. */
-    bool is_number;
+};
+
+struct aggregate_head {
+    uint32_t step_count;
+    const struct aggregate_step *group, *sort; /* Its last step, or NULL. */
+    uint64_t offset, count;                    /* The rows that it keeps. */
+    bool has_expressions;                      /* That are evaluated for every match. */
+    bool needs_positions;                      /* See reducer_add(). */
 };
 
 struct aggregate {
@@ -29,28 +39,44 @@ struct aggregate {
     uint32_t first_visible; /* The properties before this one did not pass the last GROUPBY. */
     struct aggregate_step *steps;
     uint32_t step_count;
+    struct aggregate_head head;
+    enum schema_version version;
     bool is_grouped;
     bool loads_all;
 };
 
 /* ---- aggregate_parse.c ----------------------------------------------------------------------- */
 
-struct aggregate *aggregate_create(const struct document_context *context);
+struct aggregate *aggregate_create(const struct document_context *context,
+                                   enum schema_version version);
 /* Parses one step. @is_step is false, and nothing is consumed, if the next argument begins none. */
 bool aggregate_parse_step(struct aggregate *aggregate, struct arguments *arguments, bool *is_step);
 /* Returns the @slot of the property @name, which becomes an input if it is new. False: @error has the reply. */
 bool aggregate_use(struct aggregate *aggregate, struct slice name, uint32_t *slot, char *error);
-/* The number of matches, from the first on, that can affect the result. Their order is that of the input @property, or
- * any order if that is NULL. INT64_MAX: all. */
-uint64_t aggregate_needed_count(const struct aggregate *aggregate,
-                                const struct aggregate_property **property, bool *is_descending);
+/* Ends the pipeline with a limit of @count rows, unless it has one. Errors as aggregate_use(). */
+bool aggregate_limit_by_default(struct aggregate *aggregate, uint64_t count, char *error);
+
+/* ---- aggregate_plan.c ------------------------------------------------------------------------ */
+
+/* What the head may contain besides APPLY. FILTER and GROUPBY require that no later match displaces an earlier one. */
+enum aggregate_reach {
+    AGGREGATE_REACH_NONE,
+    AGGREGATE_REACH_LIMIT,
+    AGGREGATE_REACH_SORTBY,
+    AGGREGATE_REACH_ALL,
+};
+
+void aggregate_plan(struct aggregate *aggregate, enum aggregate_reach reach);
+/* If the head only sorts by one input, returns that; otherwise NULL. */
+const struct aggregate_property *aggregate_sole_sort_key(const struct aggregate *aggregate,
+                                                         bool *is_descending);
 
 /* ---- aggregate.c ----------------------------------------------------------------------------- */
 
 struct aggregate_row {
-    struct slice fields; /* As search_row.fields. */
+    struct slice fields; /* Sized names and values, for LOAD *. */
     struct cell *cells;
-    struct cell *keys; /* What the current step sorts by. */
+    struct slice sort_key; /* Of the current step. */
 };
 
 struct aggregate_table {
@@ -59,8 +85,14 @@ struct aggregate_table {
     uint64_t total; /* The count before the last LIMIT or MAX. */
 };
 
-/* Runs the pipeline on @table, whose total is the number of matches, and whose rows have only their fields. Uses the
- * task of @eval. */
+/* These use the task of @eval. */
+
+/* Evaluates the expressions of the head on the early @cells of a match. False if a FILTER rejects it. */
+bool aggregate_run_head(struct eval *eval, const struct aggregate *aggregate, struct cell *cells);
+/* Appends the sort key (cell_codec.h) of @cells for a SORTBY @step. Overwrites @scratch. */
+void aggregate_put_sort_key(const struct aggregate *aggregate, const struct aggregate_step *step,
+                            const struct cell *cells, struct buf *scratch, struct buf *out);
+/* Runs the rest of the pipeline. @table has the groups of the head, or the inputs of the rows that it has kept. */
 void aggregate_run(struct eval *eval, const struct aggregate *aggregate,
                    struct aggregate_table *table);
 /* Appends the properties of @row as a map. */

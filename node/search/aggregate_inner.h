@@ -3,28 +3,13 @@
 #define KV_SEARCH_AGGREGATE_INNER_H
 
 #include "node/search/aggregate.h"
+#include "node/search/reducer.h"
 
 #define AGGREGATE_KEYS_MAX 32u /* Of GROUPBY and of SORTBY, and the reducers of a GROUPBY. */
-
-enum aggregate_function {
-    AGGREGATE_COUNT,
-    AGGREGATE_COUNT_DISTINCT,
-    AGGREGATE_TOLIST,
-    AGGREGATE_SUM,
-    AGGREGATE_AVG,
-    AGGREGATE_MIN,
-    AGGREGATE_MAX,
-    AGGREGATE_FUNCTIONS,
-};
 
 struct aggregate_key {
     uint32_t slot;
     bool is_descending;
-};
-
-struct aggregate_reducer {
-    enum aggregate_function function;
-    uint32_t slot;
 };
 
 enum aggregate_step_kind {
@@ -38,12 +23,13 @@ enum aggregate_step_kind {
 struct aggregate_step {
     enum aggregate_step_kind kind;
     struct aggregate_key *keys;
-    struct aggregate_reducer *reducers;
+    struct reducer *reducers;
     uint32_t key_count, reducer_count;
     /* The result of APPLY, or the first of GROUPBY: its keys, and then its reducers. */
     uint32_t slot;
     struct expression expression;
-    uint64_t offset, count; /* Of LIMIT, and of SORTBY with MAX. */
+    uint64_t offset, count; /* Of LIMIT and SORTBY. */
+    bool is_early;          /* The head evaluates its expression for every match. */
 };
 
 #endif

@@ -2,14 +2,26 @@
 #include "node/search/aggregate_inner.h"
 #include "node/search/words.h"
 
-static const char *const function_names[AGGREGATE_FUNCTIONS] = {
-    "count", "count_distinct", "tolist", "sum", "avg", "min", "max"};
+static const char *const function_names[REDUCER_FUNCTIONS] = {"count",
+                                                              "min",
+                                                              "max",
+                                                              "sum",
+                                                              "avg",
+                                                              "stddev",
+                                                              "count_distinct",
+                                                              "tolist",
+                                                              "quantile",
+                                                              "count_distinctish",
+                                                              "first_value",
+                                                              "random_sample"};
 
-struct aggregate *aggregate_create(const struct document_context *context)
+struct aggregate *aggregate_create(const struct document_context *context,
+                                   enum schema_version version)
 {
     struct aggregate *aggregate = arena_alloc(context->arena, sizeof *aggregate);
     *aggregate = (struct aggregate){
         .context = context,
+        .version = version,
         .steps = arena_alloc(context->arena, AGGREGATE_STEPS_MAX * sizeof *aggregate->steps)};
     return aggregate;
 }
@@ -87,35 +99,62 @@ static bool parse_load(struct aggregate *aggregate, struct arguments *arguments)
 }
 
 /* As in Redis. */
-static struct slice default_name(const struct aggregate *aggregate,
-                                 enum aggregate_function function, const struct arguments *list)
+static struct slice default_name(const struct aggregate *aggregate, enum reducer_function function,
+                                 const struct arguments *list)
 {
     struct buf *name = arena_buf(aggregate->context->arena);
     buf_text(name, "__generated_alias");
     buf_text(name, function_names[function]);
-    if (list->left > 0)
-        words_append(aggregate->context, name, arguments_field(*list->at), WORDS_FOLD);
+    for (uint32_t i = 0; i < list->left; i++) {
+        if (i > 0) buf_u8(name, ',');
+        words_append(aggregate->context, name, arguments_field(list->at[i]), WORDS_FOLD);
+    }
     return buf_slice(name);
 }
 
+/* A quantile is exact, whatever its resolution. */
+static bool parse_quantile(struct arguments *list, struct reducer *reducer)
+{
+    uint64_t resolution = 0;
+    if (!arguments_number(list, "QUANTILE", &reducer->quantile)) return false;
+    if (reducer->quantile > 1)
+        return arguments_fail(list->error, "Percentage must be between 0.0 and 1.0");
+    return list->left == 0 ||
+           arguments_count(list, "the resolution of QUANTILE", REDUCER_SAMPLE_MAX, &resolution);
+}
+
+static bool parse_reducer_arguments(struct aggregate *aggregate, struct arguments *list,
+                                    struct reducer *reducer)
+{
+    if (reducer->function == REDUCER_COUNT) return true;
+    if (!use_next(aggregate, list, &reducer->slot)) return false;
+    if (reducer->function == REDUCER_QUANTILE) return parse_quantile(list, reducer);
+    if (reducer->function == REDUCER_RANDOM_SAMPLE)
+        return arguments_count(list, "RANDOM_SAMPLE", REDUCER_SAMPLE_MAX, &reducer->sample_count);
+    if (reducer->function != REDUCER_FIRST_VALUE || !arguments_take(list, "BY")) return true;
+
+    if (!use_next(aggregate, list, &reducer->sort_slot)) return false;
+    reducer->is_sorted = true;
+    reducer->is_descending = !arguments_take(list, "ASC") && arguments_take(list, "DESC");
+    return true;
+}
+
 static bool parse_reducer(struct aggregate *aggregate, struct arguments *arguments,
-                          struct aggregate_reducer *reducer, struct slice *name)
+                          struct reducer *reducer, struct slice *name)
 {
     struct arguments list;
-    *reducer = (struct aggregate_reducer){0};
+    *reducer = (struct reducer){0};
     if (arguments->left == 0) return arguments_fail(arguments->error, "REDUCE needs a function");
     while (!arguments_take(arguments, function_names[reducer->function])) {
-        if (++reducer->function == AGGREGATE_FUNCTIONS)
-            return arguments_reject(arguments, "REDUCE");
+        if (++reducer->function == REDUCER_FUNCTIONS) return arguments_reject(arguments, "REDUCE");
     }
-    const uint32_t count = reducer->function != AGGREGATE_COUNT;
     if (!arguments_list(arguments, "REDUCE", AGGREGATE_KEYS_MAX, &list)) return false;
-    if (list.left != count)
-        return arguments_fail(arguments->error, "REDUCE %s takes %u arguments",
-                              function_names[reducer->function], count);
     *name = default_name(aggregate, reducer->function, &list);
-    return (count == 0 || use_next(aggregate, &list, &reducer->slot)) &&
-           (!arguments_take(arguments, "AS") || arguments_text(arguments, "AS", name));
+    if (!parse_reducer_arguments(aggregate, &list, reducer)) return false;
+    if (list.left > 0)
+        return arguments_fail(list.error, "REDUCE %s does not take the argument '%.*s'",
+                              function_names[reducer->function], ARGUMENTS_SHOW(*list.at));
+    return !arguments_take(arguments, "AS") || arguments_text(arguments, "AS", name);
 }
 
 static bool parse_keys(struct aggregate *aggregate, struct arguments *arguments,
@@ -182,6 +221,77 @@ static bool parse_expression(struct aggregate *aggregate, struct arguments *argu
            add(aggregate, (struct aggregate_property){.name = text}, arguments->error);
 }
 
+/* NULL: @error has the reply. */
+static struct aggregate_step *add_step(struct aggregate *aggregate, enum aggregate_step_kind kind,
+                                       char *error)
+{
+    if (aggregate->step_count == AGGREGATE_STEPS_MAX) {
+        (void)arguments_fail(error, "a pipeline has at most %u steps",
+                             AGGREGATE_STEPS_MAX); /* Always false. */
+        return NULL;
+    }
+    aggregate->steps[aggregate->step_count] = (struct aggregate_step){.kind = kind,
+                                                                      .count = INT64_MAX};
+    return &aggregate->steps[aggregate->step_count++];
+}
+
+/* Returns the SORTBY or LIMIT that precedes @step with at most APPLY steps in between, or NULL. */
+static struct aggregate_step *adjacent_of(const struct aggregate *aggregate,
+                                          struct aggregate_step *step)
+{
+    while (step > aggregate->steps && step[-1].kind == AGGREGATE_APPLY) step--;
+    return step > aggregate->steps && step[-1].kind >= AGGREGATE_SORTBY ? step - 1 : NULL;
+}
+
+/* As in Redis, a limit replaces an adjacent one. In version 1, it applies to the rows that the other has left. */
+static void merge_limit(struct aggregate *aggregate, struct aggregate_step *limit)
+{
+    struct aggregate_step *earlier = adjacent_of(aggregate, limit);
+    if (earlier == NULL) return;
+    if (aggregate->version == SCHEMA_VERSION_1) {
+        if (earlier->offset > 0) return;
+        const uint64_t left = earlier->count > limit->offset ? earlier->count - limit->offset : 0;
+        if (left < limit->count) limit->count = left;
+    }
+    earlier->offset = limit->offset;
+    earlier->count = limit->count;
+    aggregate->step_count--;
+}
+
+/* As in Redis, a LIMIT just before a SORTBY applies after it. */
+static void merge_sort(struct aggregate *aggregate, struct aggregate_step *sort)
+{
+    struct aggregate_step *limit = adjacent_of(aggregate, sort);
+    if (limit == NULL || limit->kind != AGGREGATE_LIMIT || aggregate->version == SCHEMA_VERSION_1)
+        return;
+    sort->offset = limit->offset;
+    if (sort->count == INT64_MAX) sort->count = limit->count;
+    memmove(limit, limit + 1, (size_t)(sort - limit) * sizeof *limit);
+    aggregate->step_count--;
+}
+
+static bool parse_limit(struct aggregate *aggregate, struct arguments *arguments,
+                        struct aggregate_step *step)
+{
+    if (!arguments_count(arguments, "the offset of LIMIT", INT64_MAX, &step->offset) ||
+        !arguments_count(arguments, "the count of LIMIT", INT64_MAX, &step->count))
+        return false;
+    merge_limit(aggregate, step);
+    return true;
+}
+
+static bool parse_sort(struct aggregate *aggregate, struct arguments *arguments,
+                       struct aggregate_step *step)
+{
+    if (!parse_keys(aggregate, arguments, step) ||
+        (arguments_take(arguments, "MAX") &&
+         !arguments_count(arguments, "MAX", INT64_MAX, &step->count)))
+        return false;
+    if (step->count == 0) step->count = INT64_MAX;
+    merge_sort(aggregate, step);
+    return true;
+}
+
 bool aggregate_parse_step(struct aggregate *aggregate, struct arguments *arguments, bool *is_step)
 {
     static const char *const names[] = {"GROUPBY", "APPLY", "FILTER", "SORTBY", "LIMIT"};
@@ -191,37 +301,24 @@ bool aggregate_parse_step(struct aggregate *aggregate, struct arguments *argumen
     while (kind <= AGGREGATE_LIMIT && !arguments_take(arguments, names[kind])) kind++;
     *is_step = kind <= AGGREGATE_LIMIT;
     if (!*is_step) return true;
-    if (aggregate->step_count == AGGREGATE_STEPS_MAX)
-        return arguments_fail(arguments->error, "a pipeline has at most %u steps",
-                              AGGREGATE_STEPS_MAX);
-    struct aggregate_step *step = &aggregate->steps[aggregate->step_count++];
-    *step = (struct aggregate_step){.kind = kind, .count = INT64_MAX};
-    if (kind == AGGREGATE_GROUPBY) return parse_group(aggregate, arguments, step);
-    if (kind == AGGREGATE_LIMIT)
-        return arguments_count(arguments, "the offset of LIMIT", INT64_MAX, &step->offset) &&
-               arguments_count(arguments, "the count of LIMIT", INT64_MAX, &step->count);
-    if (kind != AGGREGATE_SORTBY) return parse_expression(aggregate, arguments, step);
-    if (!parse_keys(aggregate, arguments, step) ||
-        (arguments_take(arguments, "MAX") &&
-         !arguments_count(arguments, "MAX", INT64_MAX, &step->count)))
-        return false;
-    if (step->count == 0) step->count = INT64_MAX;
-    return true;
+
+    struct aggregate_step *step = add_step(aggregate, kind, arguments->error);
+    if (step == NULL) return false;
+    switch (kind) {
+    case AGGREGATE_GROUPBY: return parse_group(aggregate, arguments, step);
+    case AGGREGATE_SORTBY: return parse_sort(aggregate, arguments, step);
+    case AGGREGATE_LIMIT: return parse_limit(aggregate, arguments, step);
+    default: return parse_expression(aggregate, arguments, step);
+    }
 }
 
-uint64_t aggregate_needed_count(const struct aggregate *aggregate,
-                                const struct aggregate_property **property, bool *is_descending)
+bool aggregate_limit_by_default(struct aggregate *aggregate, uint64_t count, char *error)
 {
-    const struct aggregate_step *step = aggregate->steps;
-    const struct aggregate_step *end = step + aggregate->step_count;
-    uint64_t count = INT64_MAX;
-    *property = NULL;
-    if (step < end && step->kind == AGGREGATE_SORTBY && step->key_count == 1) {
-        *property = &aggregate->properties[step->keys[0].slot];
-        *is_descending = step->keys[0].is_descending;
-        count = step++->count;
+    const struct aggregate_step *steps = aggregate->steps;
+    for (uint32_t i = aggregate->step_count; i-- > 0 && steps[i].kind != AGGREGATE_GROUPBY;) {
+        if (steps[i].kind == AGGREGATE_LIMIT || steps[i].count < INT64_MAX) return true;
     }
-    if (step < end && step->kind == AGGREGATE_LIMIT && step->offset + step->count < count)
-        count = step->offset + step->count;
-    return count;
+    struct aggregate_step *step = add_step(aggregate, AGGREGATE_LIMIT, error);
+    if (step != NULL) step->count = count;
+    return step != NULL;
 }

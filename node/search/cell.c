@@ -25,6 +25,7 @@ double cell_as_number(const struct cell *cell)
 struct slice cell_as_text(const struct cell *cell, char room[CELL_TEXT_SIZE])
 {
     if (cell->kind != CELL_NUMBER) return cell->kind == CELL_TEXT ? cell->text : slice_text("");
+    if (cell->text.size > 0) return cell->text;
     if (fabs(cell->number) >= INTEGER_MAX || cell->number != trunc(cell->number))
         return slice_of(room, score_text(cell->number, room));
     (void)snprintf(room, CELL_TEXT_SIZE, "%" PRId64, (int64_t)cell->number);

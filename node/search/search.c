@@ -2,7 +2,7 @@
 
 #include <math.h>
 
-#include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/task_scope.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/server/acl/users.h"
@@ -13,8 +13,10 @@
 
 bool search_parse(struct search *search, const struct slice *args, uint32_t count)
 {
-    return search_request_parse(&search->context, search->definition,
-                                slice_equal_fold(args[0], "ft.aggregate"), args + 2, count - 2,
+    enum search_command command = SEARCH_COMMANDS - 1;
+    while (command != SEARCH_FT_SEARCH && !slice_equal_fold(args[0], search_command_names[command]))
+        command--;
+    return search_request_parse(&search->context, search->definition, command, args + 2, count - 2,
                                 &search->request, search->error);
 }
 
@@ -62,8 +64,12 @@ static bool is_alive(struct eval *eval, const struct search_document *document)
         eval_note_expired(eval, &info);
         return false;
     }
-    return !search_has_expired_fields(eval, document) ||
-           collection_count(collection_open(eval, key, KEY_HASH)) > 0;
+    if (!search_has_expired_fields(eval, document)) return true;
+
+    const struct task_scope scope = task_scope_begin(eval);
+    const bool has_fields = collection_count(collection_open(eval, key, KEY_HASH)) > 0;
+    task_scope_end(eval, &scope);
+    return has_fields;
 }
 
 static bool is_visible(const struct search *search, struct visibility visibility,
@@ -102,6 +108,10 @@ bool search_has_changed(struct search *search, uint64_t revision, struct moment 
     search->floor_time = time;
     if (revision < index->first_revision || revision < index->skipped_revision) return true;
     search_match_open(&match, search->eval, &index->contents, &search->request.query);
+    if (search_match_has_changed(&match, revision)) return true;
+    if (search->request.hybrid == NULL) return false;
+    search_match_open(&match, search->eval, &index->contents,
+                      &search->request.hybrid->nearest.query);
     return search_match_has_changed(&match, revision);
 }
 
@@ -115,7 +125,7 @@ static bool has_expired_since_floor(const struct search *search,
 
 void search_select(struct search *search, const uint64_t *statistics, struct search_rows *rows)
 {
-    const struct search_request *request = &search->request;
+    const struct search_request *request = rows->request;
     const struct search_query *query = &request->query;
     const struct visibility visibility = visibility_of(search);
     struct search_match match;
@@ -148,9 +158,7 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
                                  .score = match.score,
                                  .distance = distance,
                                  .document = document};
-        if (request->is_sorted && rows->capacity > 0)
-            row.sort = search_load_sort_cell(search, &row);
-        search_rows_offer(rows, &row);
+        search_load_match(search, rows, &row);
     }
 }
 

@@ -42,7 +42,7 @@ void search_init(struct search *search, struct eval *eval);
 void search_describe_missing(struct slice name, char error[ARGUMENTS_ERROR_SIZE]);
 /* Copies the definition of the index @name in @database. False: search.error has the reply. */
 bool search_open(struct search *search, struct eval *eval, uint8_t database, struct slice name);
-/* Parses the FT.SEARCH or FT.AGGREGATE @args. Errors as search_open(). */
+/* Parses the @args of a query command. Errors as search_open(). */
 bool search_parse(struct search *search, const struct slice *args, uint32_t count);
 
 /* On a follower, ends the task, and has its command forwarded. */
@@ -63,16 +63,20 @@ void search_await_writes(struct search *search);
 void search_count(struct search *search, uint64_t *statistics);
 /* True if a matching document may have changed since the floor with @revision and @time. */
 bool search_has_changed(struct search *search, uint64_t revision, struct moment time);
-/* Offers all matches to @rows, and may release the index. @statistics may be NULL, for those of this shard. */
+/* Offers @rows all matches of their query, and may release the index. Without @statistics, this shard's apply. */
 void search_select(struct search *search, const uint64_t *statistics, struct search_rows *rows);
 /* Deletes the keys of all documents. Requires a write set. */
 void search_delete_documents(struct search *search);
 
 /* ---- search_load.c --------------------------------------------------------------------------- */
 
-/* What the document of @row sorts by. */
-struct cell search_load_sort_cell(struct search *search, const struct search_row *row);
-void search_load_fields(struct search *search, struct search_rows *rows);
+/* Reads what the match @row is filtered, sorted or grouped by, and offers it to @rows. */
+void search_load_match(struct search *search, struct search_rows *rows, struct search_row *row);
+/* Sets the fields of @row. */
+void search_load_row(struct search *search, struct search_row *row);
+/* Returns the inputs of the pipeline from a @row with its fields. Ends the task if those are malformed. */
+struct aggregate_row search_load_inputs(const struct search_rows *rows,
+                                        const struct search_row *row);
 
 /* ---- search_info.c --------------------------------------------------------------------------- */
 

@@ -2,8 +2,8 @@
 
 #include <math.h>
 
-#include "node/resp/resp.h"
-#include "node/types/score.h"
+#include "node/search/aggregate_groups.h"
+#include "node/search/cell_codec.h"
 
 /* ---- order ----------------------------------------------------------------------------------- */
 
@@ -41,10 +41,18 @@ void search_rows_open(struct search_rows *rows, struct eval *eval,
     rows->capacity = request->count > 0 ? request->offset + request->count : 0;
     if (request->query.vector != NULL) rows->capacity = request->query.neighbor_count;
     rows->rows = (void *)buf_reserve(rows->buf, sizeof *rows->rows);
+    if (!request->runs_head) return;
+
+    const struct aggregate *aggregate = request->aggregate;
+    rows->scratch = task_buf(eval);
+    rows->cells = task_alloc(eval, aggregate->property_count * sizeof *rows->cells);
+    if (aggregate->head.group != NULL)
+        rows->groups = aggregate_groups_create(eval, aggregate->head.group);
 }
 
 void search_rows_offer(struct search_rows *rows, const struct search_row *row)
 {
+    struct reusable memory = {0};
     uint64_t at = 0;
     rows->total++;
     if (rows->count < rows->capacity) {
@@ -56,6 +64,7 @@ void search_rows_offer(struct search_rows *rows, const struct search_row *row)
     } else if (rows->count == 0 || is_worse(rows, row, &rows->rows[0])) {
         return;
     } else {
+        memory = rows->rows[0].sort_memory;
         for (uint64_t child = 1; child < rows->count; at = child, child = 2 * at + 1) {
             child += child + 1 < rows->count &&
                      is_worse(rows, &rows->rows[child + 1], &rows->rows[child]);
@@ -64,6 +73,8 @@ void search_rows_offer(struct search_rows *rows, const struct search_row *row)
         }
     }
     rows->rows[at] = *row;
+    rows->rows[at].sort.text = reusable_copy(rows->request->context, &memory, row->sort.text);
+    rows->rows[at].sort_memory = memory;
     task_work(rows->eval, 1);
 }
 
@@ -79,147 +90,47 @@ void search_rows_finish(struct search_rows *rows)
 
 /* ---- between shards -------------------------------------------------------------------------- */
 
-static void put_double(struct buf *out, double number)
+void search_rows_put_row(const struct search_rows *rows, const struct search_row *row,
+                         struct buf *out)
 {
-    buf_append(out, &number, sizeof number);
+    task_work(rows->eval, 1 + row->key.size / 512);
+    buf_sized(out, row->key);
+    cell_put_double(out, row->score);
+    cell_put_double(out, row->distance);
+    cell_encode(rows->request->context, &row->sort, out);
+    buf_u32(out, (uint32_t)row->fields.size);
+    task_append(rows->eval, out, row->fields);
+    if (!rows->request->has_legacy_rows) buf_u8(out, row->has_fields);
 }
 
-static double read_double(struct reader *reader)
+struct search_row search_rows_read_row(const struct search_rows *rows, uint64_t shard,
+                                       struct reader *reader)
 {
-    const uint64_t bits = reader_u64(reader);
-    double number = 0;
-    memcpy(&number, &bits, sizeof number);
-    return number;
+    struct search_row row = {.key = reader_sized(reader), .shard = (uint8_t)shard};
+    task_work(rows->eval, 1);
+    row.score = cell_read_double(reader);
+    row.distance = cell_read_double(reader);
+    row.sort = cell_decode(rows->request->context, reader);
+    row.fields = reader_sized(reader);
+    row.has_fields = rows->request->has_legacy_rows || reader_u8(reader) != 0;
+    if (isnan(row.score)) reader->bad = true;
+    return row;
 }
 
 void search_rows_encode(const struct search_rows *rows, struct buf *out)
 {
     buf_u64(out, rows->total);
-    for (const struct search_row *row = rows->rows; row < rows->rows + rows->count; row++) {
-        buf_sized(out, row->key);
-        put_double(out, row->score);
-        put_double(out, row->distance);
-        buf_u8(out, (uint8_t)row->sort.kind);
-        put_double(out, row->sort.number);
-        buf_sized(out, row->sort.text);
-        buf_u32(out, (uint32_t)row->fields.size);
-        task_append(rows->eval, out, row->fields);
-        task_work(rows->eval, 1 + (row->key.size + row->sort.text.size) / 512);
-    }
+    for (uint64_t i = 0; i < rows->count; i++) search_rows_put_row(rows, &rows->rows[i], out);
 }
 
-bool search_rows_merge(struct search_rows *rows, struct slice bytes)
+bool search_rows_merge(struct search_rows *rows, uint64_t shard, struct slice bytes)
 {
     struct reader reader = reader_of(bytes);
     const uint64_t total = rows->total + reader_u64(&reader);
     while (reader.at != reader.end && !reader.bad) {
-        struct search_row row = {.key = reader_sized(&reader)};
-        row.score = read_double(&reader);
-        row.distance = read_double(&reader);
-        row.sort.kind = reader_u8(&reader) % (CELL_NONE + 1u);
-        row.sort.number = read_double(&reader);
-        row.sort.text = reader_sized(&reader);
-        row.fields = reader_sized(&reader);
-        if (isnan(row.score)) return false;
-        task_work(rows->eval, 1);
+        const struct search_row row = search_rows_read_row(rows, shard, &reader);
         if (!reader.bad) search_rows_offer(rows, &row);
     }
     rows->total = total;
     return !reader.bad;
-}
-
-/* ---- replies --------------------------------------------------------------------------------- */
-
-static void put_fields(struct eval *eval, struct slice fields, struct buf *out, int protocol)
-{
-    uint64_t count = 0;
-    for (struct reader reader = reader_of(fields); reader.at != reader.end && !reader.bad;
-         count++) {
-        (void)reader_sized(&reader);
-        (void)reader_sized(&reader);
-    }
-    resp_put_map(out, count, protocol);
-    struct reader reader = reader_of(fields);
-    for (uint64_t i = 0; i < 2 * count; i++) {
-        const struct slice text = reader_sized(&reader);
-        task_work(eval, 1 + text.size / 512);
-        resp_put_bulk(out, text);
-    }
-}
-
-static void put_begin(uint64_t total, uint64_t count, uint64_t items_per_row, struct buf *out,
-                      int protocol)
-{
-    if (protocol == 2) {
-        resp_put_array(out, 1 + count * items_per_row);
-        resp_put_int(out, (int64_t)total);
-        return;
-    }
-    resp_put_map(out, 5, protocol);
-    resp_put_simple(out, "attributes");
-    resp_put_array(out, 0);
-    resp_put_simple(out, "warning");
-    resp_put_array(out, 0);
-    resp_put_simple(out, "format");
-    resp_put_simple(out, "STRING");
-    resp_put_simple(out, "total_results");
-    resp_put_int(out, (int64_t)total);
-    resp_put_simple(out, "results");
-    resp_put_array(out, count);
-}
-
-/* RESP3 names the items of a row. */
-static void put_name(struct buf *out, const char *name, int protocol)
-{
-    if (protocol == 3) resp_put_simple(out, name);
-}
-
-static void put_row_begin(uint64_t item_count, struct buf *out, int protocol)
-{
-    if (protocol == 2) return;
-    resp_put_map(out, item_count + 1, protocol);
-    resp_put_simple(out, "values");
-    resp_put_array(out, 0);
-}
-
-static void reply_aggregate(const struct search_rows *rows, struct buf *out, int protocol)
-{
-    const struct aggregate *aggregate = rows->request->aggregate;
-    struct aggregate_table table = {
-        .rows = task_alloc(rows->eval, (rows->count + 1) * sizeof *table.rows),
-        .count = rows->count,
-        .total = rows->total};
-    for (uint64_t i = 0; i < rows->count; i++) table.rows[i].fields = rows->rows[i].fields;
-    aggregate_run(rows->eval, aggregate, &table);
-    put_begin(table.total, table.count, 1, out, protocol);
-    for (uint64_t i = 0; i < table.count; i++) {
-        task_work(rows->eval, 1);
-        put_row_begin(1, out, protocol);
-        put_name(out, "extra_attributes", protocol);
-        aggregate_put_row(rows->eval, aggregate, &table.rows[i], out, protocol);
-    }
-}
-
-void search_rows_reply(const struct search_rows *rows, struct buf *out, int protocol)
-{
-    const struct search_request *request = rows->request;
-    const uint64_t item_count = 1u + request->with_scores + request->has_content;
-    if (request->aggregate != NULL) {
-        reply_aggregate(rows, out, protocol);
-        return;
-    }
-    put_begin(rows->total, rows->count, item_count, out, protocol);
-    for (const struct search_row *row = rows->rows; row < rows->rows + rows->count; row++) {
-        task_work(rows->eval, 1 + row->key.size / 512);
-        put_row_begin(item_count, out, protocol);
-        put_name(out, "id", protocol);
-        resp_put_bulk(out, row->key);
-        if (request->with_scores) {
-            put_name(out, "score", protocol);
-            score_reply(out, row->score, protocol);
-        }
-        if (!request->has_content) continue;
-        put_name(out, "extra_attributes", protocol);
-        put_fields(rows->eval, row->fields, out, protocol);
-    }
 }

@@ -222,7 +222,7 @@ TEST(search, json_documents)
     EXPECT_TEXT(ask("FT.SEARCH i '*=>[KNN 9 @v $q AS d]' PARAMS 2 q \"\\x02\\x03\" DIALECT 2"),
                 "1 b d -3 $ {\"n\":2,\"on\":null,\"v\":[0.5,1]}");
     EXPECT_TEXT(ask("FT.SEARCH i @g:{z} RETURN 6 g $.t AS text absent on"),
-                "1 a g x,y text [\"b c\",\"d\"] on true");
+                "1 a g x,y text [\"b c\",\"d\"] on 1");
     EXPECT_HAS(ask("FT.INFO i"), "failures 1 last indexing error n: the value is not a number last "
                                  "indexing error key c");
     ask("JSON.SET c $.n 3");
@@ -261,7 +261,7 @@ TEST(search, both_commands_sort_alike)
     ask("JSON.SET k3 $ '{\"a\":\"cherry\",\"b\":[\"b\"]}'");
     EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY b"), "3 k3 k1 k2");
     EXPECT_TEXT(ask("FT.SEARCH i * NOCONTENT SORTBY a"), "3 k1 k2 k3");
-    EXPECT_TEXT(ask("FT.AGGREGATE i * SORTBY 1 @a"), "3 a Banana a apple a cherry");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * LOAD 1 a SORTBY 1 @a"), "3 a Banana a apple a cherry");
 
     /* SORTABLE ignores case only in hashes. */
     ask("FT.CREATE h SCHEMA a TEXT SORTABLE");
@@ -325,7 +325,6 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.SEARCH i * SORTBY x", "'x' not loaded"},
         {"FT.SEARCH i '*=>[KNN 1 @v $q]' PARAMS 2 q abc", "blob size (3)"},
         {"FT.SEARCH i '*=>[KNN 1 @v $q]'", "No such parameter 'q'"},
-        {"FT.AGGREGATE i * WITHCURSOR", "'WITHCURSOR'"},
         {"FT.AGGREGATE i * APPLY title(@t) AS x", "title"},
         {"FT.AGGREGATE i * GROUPBY 0 REDUCE HLL_SUM 1 n", "'HLL_SUM'"},
         {"EVAL \"return redis.call('FT.SEARCH', 'i', '*')\" 0", "not allowed"}};

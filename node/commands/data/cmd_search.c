@@ -4,56 +4,64 @@
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/engine/shard.h"
-#include "node/search/search.h"
+#include "node/search/search_page.h"
+#include "node/search/search_result.h"
 #include "node/server/session/user.h"
 #include "storage/base/hash.h"
 
 /* ---- a database in one shard ----------------------------------------------------------------- */
 
-/* Also FT.AGGREGATE. */
+/* Also FT.AGGREGATE, FT.HYBRID and FT.TAGVALS. */
 void cmd_ft_search(struct eval *eval)
 {
     struct search search;
-    struct search_rows rows;
+    struct search_result result;
     if (!search_open(&search, eval, eval->selected, eval->args[1]) ||
         !search_parse(&search, eval->args, eval->count))
         task_fail(eval, search.error);
     search.place = catalog_index(eval->command, NULL);
+    search_cursor_prepare(eval, &search.request.cursor);
     search_acquire(&search);
-    search_rows_open(&rows, eval, &search.request);
-    search_select(&search, NULL, &rows);
-    search_rows_finish(&rows);
-    search_load_fields(&search, &rows);
-    search_rows_reply(&rows, eval->out, eval->protocol);
+    search_result_open(&result, &search);
+    search_result_select(&result, NULL);
+    search_result_finish(&result);
+    for (uint64_t i = 0; i < result.rows.count; i++) search_load_row(&search, &result.rows.rows[i]);
+    search_result_reply(&result, eval, eval->out);
     search_release(&search);
 }
 
 /* ---- one shard of a split database ----------------------------------------------------------- */
 
-static void count_or_select(struct search *search, bool is_count, struct buf *result)
+static void run_query(struct search *search, uint8_t step, struct buf *out)
 {
     struct eval *eval = search->eval;
     const struct slice given = eval->args[4];
-    struct search_rows rows;
+    struct search_result result;
     if (!search_parse(search, eval->args + SEARCH_SHARD_COMMAND_AT,
                       eval->count - SEARCH_SHARD_COMMAND_AT))
         task_fail(eval, search->error);
+    const enum search_command command = search->request.command;
+    if (step == CMD_SEARCH_LEGACY_SELECT) {
+        if (command > SEARCH_FT_AGGREGATE) task_fail(eval, "ERR syntax error");
+        search_request_use_legacy_rows(&search->request, false);
+    }
+    search->place = catalog_index(command_find(slice_text(search_command_names[command])), NULL);
+    search_acquire(search);
+    search_result_open(&result, search);
+
     const uint64_t size = search_statistics_count(&search->request.query) * sizeof(uint64_t);
     uint64_t *statistics = memset(task_alloc(eval, size), 0, size);
-    if (given.size == size) memcpy(statistics, given.data, size);
-    search->place = catalog_index(
-        command_find(slice_text(search->request.aggregate != NULL ? "ft.aggregate" : "ft.search")),
-        NULL);
-    search_acquire(search);
-    if (is_count) {
+    if (step == CMD_SEARCH_COUNT) {
         search_count(search, statistics);
-        buf_append(result, statistics, size);
-        return;
+        buf_append(out, statistics, size);
+    } else if (step == CMD_SEARCH_FETCH) {
+        search_page_restore(&result.rows, given);
+        search_page_put_fields(search, &result.rows, out);
+    } else {
+        if (given.size == size) memcpy(statistics, given.data, size);
+        search_result_select(&result, statistics);
+        (void)search_result_encode(&result, out); /* The lock keeps the keys for a fetch. */
     }
-    search_rows_open(&rows, eval, &search->request);
-    search_select(search, statistics, &rows);
-    search_load_fields(search, &rows);
-    search_rows_encode(&rows, result);
 }
 
 void cmd_search_shard_read(struct eval *eval)
@@ -61,7 +69,7 @@ void cmd_search_shard_read(struct eval *eval)
     struct search search;
     struct buf *result = task_buf(eval);
     const uint8_t step = eval->args[1].size == 1 ? eval->args[1].data[0] : 0;
-    const bool is_query = step == CMD_SEARCH_COUNT || step == CMD_SEARCH_SELECT;
+    const bool is_query = cmd_search_has_query(step);
     if (eval->write_set == NULL || eval->args[2].size != sizeof(uint64_t) ||
         (is_query && eval->count < SEARCH_SHARD_COMMAND_AT + 3))
         task_fail(eval, "ERR syntax error");
@@ -73,7 +81,7 @@ void cmd_search_shard_read(struct eval *eval)
     const struct user *user = eval->session->user;
     if (user != NULL && user->is_unrestricted) search.legacy_user = eval->args[3];
     if (is_query) {
-        count_or_select(&search, step == CMD_SEARCH_COUNT, result);
+        run_query(&search, step, result);
     } else if (step == CMD_SEARCH_INFO) {
         search_await_writes(&search);
         search_info_encode(&search, result);

@@ -16,11 +16,21 @@
 #define SEARCH_SHARD_COMMAND_AT 5u
 
 enum cmd_search_step {
-    CMD_SEARCH_AWAIT = 'a',  /* Waits until the index is built. */
-    CMD_SEARCH_COUNT = 'c',  /* Returns the statistics for scores. */
-    CMD_SEARCH_SELECT = 's', /* Returns rows. */
+    CMD_SEARCH_AWAIT = 'a', /* Waits until the index is built. */
+    CMD_SEARCH_COUNT = 'c', /* Returns the statistics for scores. */
+    CMD_SEARCH_LEGACY_SELECT =
+        's',                 /* Returns rows as release 0.4 does, which lacks the next two steps. */
+    CMD_SEARCH_SELECT = 'r', /* Returns a result (node/search/search_result.h). */
+    CMD_SEARCH_FETCH = 'f',  /* Gets a request (node/search/search_page.h) instead of statistics. */
     CMD_SEARCH_INFO = 'i',
 };
+
+/* The other steps get only the name of the client's command and that of its index. */
+static inline bool cmd_search_has_query(uint8_t step)
+{
+    return step == CMD_SEARCH_COUNT || step == CMD_SEARCH_LEGACY_SELECT ||
+           step == CMD_SEARCH_SELECT || step == CMD_SEARCH_FETCH;
+}
 
 struct eval;
 

@@ -93,6 +93,11 @@ void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot)
     job->eval.gone = snapshot->time;
 }
 
+void job_snapshot_renew(const struct job *job)
+{
+    read_snapshot_renew(job->eval.shard, job->snapshot);
+}
+
 /* A command that turns out to read other keys too, as SORT_RO can, gets the whole database in its next attempt. */
 static struct read_snapshot_scope scope_of(const struct eval *eval)
 {

@@ -17,6 +17,8 @@ bool job_reads_snapshot(const struct job *job); /* NULL is allowed. */
  * state is recent enough. The second takes over @snapshot, in which the caller has made sure that no key is locked. */
 void job_snapshot_await(struct job *job);
 void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot);
+/* Keeps that snapshot for a short time after the job, for another command of the same read. */
+void job_snapshot_renew(const struct job *job);
 /* A distributed job has locked, in all shards, everything that it will read. It now opens a snapshot of the stored
  * @database, and releases its locks. False if it keeps them. */
 bool job_snapshot_replace_locks(struct job *job, uint8_t database);

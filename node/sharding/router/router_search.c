@@ -3,7 +3,8 @@
 #include "node/commands/command.h"
 #include "node/engine/shard.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/search/search.h"
+#include "node/search/search_page.h"
+#include "node/search/search_result.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/validation/validated_search.h"
@@ -18,12 +19,29 @@
 #define SHORTAGES_MAX 6u     /* Of memory, while other searches run. */
 #define SHORTAGE_DELAY_MS UINT64_C(50)
 
-enum stage { STAGE_UNSENT, STAGE_PLAN, STAGE_CUT, STAGE_SELECT, STAGE_MERGE, STAGE_DECLINED };
+enum stage {
+    STAGE_UNSENT,
+    STAGE_PLAN,
+    STAGE_CUT,
+    STAGE_SELECT,
+    STAGE_FETCH,
+    STAGE_MERGE,
+    STAGE_DECLINED
+};
+
+/* A merged page that lacks fields (node/search/search_page.h). */
+struct pending_page {
+    uint64_t shards; /* That have those fields. */
+    bool is_requested;
+    struct buf rows;
+    struct buf plans; /* For each of the shards, the sized plan with its request. */
+};
 
 struct router_search {
     enum stage stage;
     uint32_t conflict_count, shortage_count;
     struct buf plan;
+    struct pending_page page;
     struct buf error; /* The reply, unless it is empty. */
     struct rpc cut;
     struct router_backoff backoff, drain;
@@ -41,6 +59,13 @@ static bool uses_cut(const struct router_search *search)
 
 /* ---- ending an attempt ----------------------------------------------------------------------- */
 
+static void close_page(struct pending_page *page)
+{
+    buf_close(&page->rows);
+    buf_close(&page->plans);
+    *page = (struct pending_page){0};
+}
+
 static void reset(struct router_client *client, enum stage stage)
 {
     struct router_search *search = client->search;
@@ -48,6 +73,7 @@ static void reset(struct router_client *client, enum stage stage)
     if (search->stage != STAGE_DECLINED && client->round != NULL) router_round_end(client);
     rpc_close(&search->cut);
     buf_close(&search->plan);
+    close_page(&search->page);
     search->drain.retry_ms = 0;
     search->stage = stage;
 }
@@ -122,17 +148,35 @@ static bool is_out_of_memory(struct slice reply)
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static void send_step(struct router_client *client, const struct call *call,
-                      enum validated_search_step step)
+static void send_to(struct router_client *client, const struct call *call,
+                    enum validated_search_step step, uint64_t shards, struct slice plan)
 {
     struct buf args = {0};
     resp_put_bulk(&args, slice_of(&(uint8_t){(uint8_t)step}, 1));
-    resp_put_bulk(&args, buf_slice(&client->search->plan));
+    resp_put_bulk(&args, plan);
     for (uint32_t i = 0; i < call->count; i++) resp_put_bulk(&args, call->args[i]);
-    ROUTER_EACH(shard, client->round->shards)
+    ROUTER_EACH(shard, shards)
         router_round_send(client, shard, VALIDATED_SEARCH_COMMAND, 2 + call->count,
                           buf_slice(&args));
     buf_close(&args);
+}
+
+static void send_step(struct router_client *client, const struct call *call,
+                      enum validated_search_step step)
+{
+    send_to(client, call, step, client->round->shards, buf_slice(&client->search->plan));
+}
+
+static void request_fields(struct router_client *client, const struct call *call)
+{
+    struct router_search *search = client->search;
+    const enum validated_search_step step = uses_cut(search) ? VALIDATED_SEARCH_FETCH_CUT
+                                                             : VALIDATED_SEARCH_FETCH;
+    struct reader plans = reader_of(buf_slice(&search->page.plans));
+    ROUTER_EACH(shard, search->page.shards)
+        send_to(client, call, step, ROUTER_BIT(shard), reader_sized(&plans));
+    search->page.is_requested = true;
+    search->stage = STAGE_FETCH;
 }
 
 static void request_plans(struct router_client *client, const struct call *call)
@@ -277,29 +321,64 @@ static bool advance(struct router_client *client, const struct call *call)
 
 /* ---- the reply ------------------------------------------------------------------------------- */
 
+/* The task may have run before. */
+static void save_page(const struct search_result *result, uint64_t shards,
+                      struct pending_page *page)
+{
+    struct buf *plan = result->search->scratch;
+    close_page(page);
+    search_page_save(&result->rows, &page->rows);
+    ROUTER_EACH(shard, shards) {
+        plan->size = 0;
+        buf_sized(plan, result->search->definition);
+        search_page_put_request(&result->rows, shard, plan);
+        buf_sized(&page->plans, buf_slice(plan));
+    }
+    page->shards = shards;
+}
+
+/* Adds the replies of the last round to @result, and returns the time that the shards took. */
+static uint64_t read_replies(const struct router_client *client, struct search_result *result)
+{
+    const struct pending_page *page = &client->search->page;
+    uint64_t total_ns = 0;
+    if (page->is_requested) search_page_restore(&result->rows, buf_slice(&page->rows));
+    ROUTER_EACH(shard, page->is_requested ? page->shards : client->round->shards) {
+        struct slice bytes;
+        uint64_t work_ns = 0;
+        if (!validated_search_decode(client->round->parts[shard].body, &work_ns, &bytes))
+            task_fail(result->search->eval, SEARCH_ROWS_MALFORMED_TEXT);
+        if (page->is_requested) {
+            search_page_fill(&result->rows, shard, bytes);
+        } else {
+            search_result_merge(result, shard, bytes);
+        }
+        total_ns += work_ns;
+    }
+    if (!page->is_requested) search_result_finish(result);
+    return total_ns;
+}
+
 static void merge_rows(struct eval *eval)
 {
     const struct router_client *client = client_of(eval->session);
     struct search search;
-    struct search_rows rows;
-    uint64_t total_ns = 0;
+    struct search_result result;
     search_init(&search, eval);
     search.definition = validated_search_definition(buf_slice(&client->search->plan));
     if (!search_parse(&search, eval->args, eval->count)) task_fail(eval, search.error);
 
     search_start_timer(&search);
-    search_rows_open(&rows, eval, &search.request);
-    ROUTER_EACH(shard, client->round->shards) {
-        struct slice bytes;
-        uint64_t work_ns = 0;
-        if (!validated_search_decode(client->round->parts[shard].body, &work_ns, &bytes) ||
-            !search_rows_merge(&rows, bytes))
-            task_fail(eval, SEARCH_ROWS_MALFORMED_TEXT);
-        total_ns += work_ns;
+    search_result_open(&result, &search);
+    const uint64_t work_ns = read_replies(client, &result);
+    const uint64_t missing = search_page_missing(&result.rows);
+    if (missing == 0) {
+        search_result_reply(&result, eval, eval->out);
+    } else {
+        save_page(&result, missing, &client->search->page);
+        eval_ok(eval); /* The client does not get this. */
     }
-    search_rows_finish(&rows);
-    search_rows_reply(&rows, eval->out, eval->protocol);
-    eval->session->work_ns += total_ns;
+    eval->session->work_ns += work_ns;
 }
 
 /* Returns true once the reply is complete. */
@@ -313,17 +392,24 @@ static bool merge(struct router_client *client, const struct call *call)
     eval.is_local = true;
     task_run(&eval, merge_rows);
     if (eval.waits && !head->needs_leader) return false;
-    if (eval.waits || is_out_of_memory(slice_of(eval.out->data + begin, eval.out->size - begin))) {
-        CHECK(head->job == NULL);
-        *head = (struct head_task){.restart = head->restart};
-        eval.out->size = begin;
-        core->more = true;
-        retry_after_shortage(client);
-        return false;
+    const struct pending_page *page = &client->search->page;
+    const bool is_short = eval.waits || is_out_of_memory(slice_of(eval.out->data + begin,
+                                                                  eval.out->size - begin));
+    if (!is_short && (page->shards == 0 || page->is_requested)) {
+        if (!uses_cut(client->search)) router_round_count(client, true);
+        return true;
     }
 
-    if (!uses_cut(client->search)) router_round_count(client, true);
-    return true;
+    CHECK(head->job == NULL);
+    *head = (struct head_task){.restart = head->restart};
+    eval.out->size = begin;
+    core->more = true;
+    if (is_short) {
+        retry_after_shortage(client);
+    } else {
+        request_fields(client, call);
+    }
+    return false;
 }
 
 static void reply_error(struct router_client *client)

@@ -2,7 +2,7 @@
  *
  * One round collects fresh floors and the statistics for scores, and a second one the rows. After repeated conflicts,
  * the second round reads the snapshots of a cut instead. The command stays at the head of the client's input, and
- * finally merges the rows as a task. */
+ * merges the rows as a task. If the page then lacks fields, a third round fetches them with the same floors. */
 #ifndef KV_SHARDING_ROUTER_ROUTER_SEARCH_H
 #define KV_SHARDING_ROUTER_ROUTER_SEARCH_H
 
@@ -10,7 +10,7 @@
 
 struct router;
 
-/* Call for each dispatch of FT.SEARCH or FT.AGGREGATE. ROUTER_DIRECT: it is routed as usual. */
+/* Call for each dispatch of a command with PLAN_SEARCH. ROUTER_DIRECT: it is routed as usual. */
 enum router_result router_search_dispatch(struct router *router, struct session *session,
                                           const struct call *call);
 /* True if the head command is such a search. Its job, if any, merges the rows. */

@@ -4,8 +4,11 @@
  * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. Every
  * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
-#include "node/search/search.h"
+#include "node/search/search_open.h"
+#include "node/search/search_page.h"
+#include "node/search/search_result.h"
 #include "node/server/acl/login.h"
 #include "node/server/session/user.h"
 #include "node/transactions/cmd_search_drop.h"
@@ -19,10 +22,10 @@ static uint64_t possible_owners(struct planner *planner)
 }
 
 static void send_step(struct planner *planner, const struct search *search, uint64_t shards,
-                      enum cmd_search_step step, struct slice statistics)
+                      enum cmd_search_step step, struct slice data)
 {
     const struct session *session = planner->job->session;
-    const bool is_query = step == CMD_SEARCH_COUNT || step == CMD_SEARCH_SELECT;
+    const bool is_query = cmd_search_has_query((uint8_t)step);
     const uint8_t step_byte = (uint8_t)step;
     uint8_t hash[sizeof(uint64_t)];
     put_u64(hash, hash64(search->definition.data, search->definition.size));
@@ -30,7 +33,7 @@ static void send_step(struct planner *planner, const struct search *search, uint
         slice_text(SEARCH_SHARD_READ), slice_of(&step_byte, 1), slice_of(hash, sizeof hash),
         slice_text(session->user != NULL && session->user->is_unrestricted ? ""
                                                                            : login_name(session)),
-        statistics};
+        data};
     /* This shard comes last, so that all of them work at the same time. */
     const uint64_t own = shards & TWOPC_BIT(planner->job->shard->id);
     for (uint32_t pass = 0; pass < 2; pass++) {
@@ -95,32 +98,85 @@ static bool sum_statistics(struct planner *planner, const struct search *search,
     return true;
 }
 
+/* False after an error reply. */
+static bool choose_row_format(const struct planner *planner, struct search_request *request)
+{
+    const struct shard *shard = planner->job->shard;
+    if (request->schema.version != SCHEMA_VERSION_1 ||
+        cluster_version_logged(shard) >= WIRE_LEVEL_CHUNKS ||
+        peers_level(shard->peers, shard->level_supported, 0) >= WIRE_LEVEL_CHUNKS)
+        return true;
+    if (request->command > SEARCH_FT_AGGREGATE) {
+        eval_error(planner->part, "ERR in a split database, this command needs release 0.5 on all "
+                                  "nodes: finish the upgrade");
+        return false;
+    }
+    search_request_use_legacy_rows(request, true);
+    return true;
+}
+
+/* False after an error reply. */
+static bool select_page(struct planner *planner, struct search_result *result)
+{
+    const struct search *search = result->search;
+    struct slice statistics = slice_text("");
+    struct slice bytes;
+    if (search->request.needs_scores && !sum_statistics(planner, search, &statistics)) return false;
+    send_step(planner, search, planner->shards,
+              search->request.has_legacy_rows ? CMD_SEARCH_LEGACY_SELECT : CMD_SEARCH_SELECT,
+              statistics);
+    TWOPC_EACH(shard, planner->shards) {
+        if (!take_result(planner, shard, &bytes)) return false;
+        search_result_merge(result, shard, bytes);
+    }
+    search_start_timer(search);
+    search_result_finish(result);
+    return true;
+}
+
+/* The database is still locked. False after an error reply. */
+static bool fetch_fields(struct planner *planner, const struct search *search,
+                         struct search_rows *rows)
+{
+    const uint64_t shards = search_page_missing(rows);
+    if (shards == 0) return true;
+
+    struct buf *page = task_buf(planner->job);
+    struct slice bytes;
+    search_page_save(rows, page);
+    search_page_restore(rows, buf_slice(page));
+    coordinator_release(&planner->coordinator);
+    TWOPC_EACH(shard, shards) {
+        struct buf *request = task_buf(planner->job);
+        search_page_put_request(rows, shard, request);
+        send_step(planner, search, TWOPC_BIT(shard), CMD_SEARCH_FETCH, buf_slice(request));
+    }
+    TWOPC_EACH(shard, shards) {
+        if (!take_result(planner, shard, &bytes)) return false;
+        search_page_fill(rows, shard, bytes);
+    }
+    return true;
+}
+
 void planner_search(struct planner *planner)
 {
     struct eval *part = planner->part;
     struct search search;
-    struct search_rows rows;
-    struct slice statistics = slice_text("");
-    struct slice result;
+    struct search_result result;
     if (!search_open(&search, planner->job, part->selected, part->args[1]) ||
         !search_parse(&search, part->args, part->count)) {
         eval_error(part, search.error);
         return;
     }
-    if (!lock_when_built(planner, &search) ||
-        (search.request.needs_scores && !sum_statistics(planner, &search, &statistics)))
-        return;
-    search_rows_open(&rows, planner->job, &search.request);
-    send_step(planner, &search, planner->shards, CMD_SEARCH_SELECT, statistics);
-    TWOPC_EACH(shard, planner->shards) {
-        if (!take_result(planner, shard, &result)) return;
-        if (!search_rows_merge(&rows, result)) task_fail(planner->job, SEARCH_ROWS_MALFORMED_TEXT);
-    }
-    search_start_timer(&search);
-    search_rows_finish(&rows);
+    if (!choose_row_format(planner, &search.request) || !lock_when_built(planner, &search)) return;
+
     struct buf *reply = task_buf(planner->job);
-    search_rows_reply(&rows, reply, part->protocol);
+    search_result_open(&result, &search);
+    const bool has_rows = select_page(planner, &result) &&
+                          fetch_fields(planner, &search, &result.rows);
+    if (has_rows) search_result_reply(&result, part, reply);
     task_set_timeout(planner->job, 0);
+    if (!has_rows) return;
     planner_check_reply_size(planner, reply->size);
     coordinator_release(&planner->coordinator);
     planner_reply(planner, buf_slice(reply));
@@ -130,7 +186,7 @@ void planner_search_info(struct planner *planner)
 {
     struct eval *part = planner->part;
     struct search search;
-    if (!search_open(&search, planner->job, part->selected, part->args[1]) ||
+    if (!search_open_for_info(&search, planner->job, part->selected, part->args[1]) ||
         (ask_all(planner, &search, CMD_SEARCH_INFO) &&
          !search_info_reply(&search, buf_slice(&planner->data), part->out, part->protocol)))
         eval_error(part, search.error);
@@ -146,12 +202,14 @@ void planner_search_drop(struct planner *planner)
     const struct slice key = *dropped_key;
     *dropped_key = (struct slice){0};
     if (part->out->size > planner->begin) return;
-    if (!search_open(&search, planner->job, part->selected, part->args[1]))
+    /* The command may name an alias, which can change meanwhile. */
+    const struct slice name = schema_key_name(key);
+    if (!search_open(&search, planner->job, part->selected, name))
         task_fail(planner->job, search.error);
     if (!lock_when_built(planner, &search)) return;
     TWOPC_EACH(shard, planner->shards) {
         planner_add_text(planner, SEARCH_SHARD_DELETE);
-        planner_add_args(planner, &part->args[1], 1);
+        planner_add_args(planner, &name, 1);
         planner_call(planner, shard);
     }
     TWOPC_EACH(shard, planner->shards) {

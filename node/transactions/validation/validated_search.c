@@ -6,7 +6,8 @@
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/search/search.h"
+#include "node/search/search_page.h"
+#include "node/search/search_result.h"
 #include "node/server/util/reply_scan.h"
 #include "node/transactions/validation/floor.h"
 
@@ -86,7 +87,7 @@ static bool put_rows(struct search *search, const struct floor *floor, bool is_a
                      struct buf *out)
 {
     struct eval *eval = search->eval;
-    struct search_rows rows;
+    struct search_result result;
     struct reader plan = reader_of(eval->args[3]);
     const uint64_t size = statistics_size(search);
     if (!slice_equal(reader_sized(&plan), search->definition)) return false;
@@ -98,11 +99,33 @@ static bool put_rows(struct search *search, const struct floor *floor, bool is_a
     search_acquire(search);
     if (!is_at_cut && search_has_changed(search, floor->revision, floor->stamp)) return false;
 
-    search_rows_open(&rows, eval, &search->request);
-    search_select(search, statistics, &rows);
+    search_result_open(&result, search);
+    search_result_select(&result, statistics);
     if (search->has_expired_match) return false;
-    search_load_fields(search, &rows);
-    search_rows_encode(&rows, out);
+    if (!search_result_encode(&result, out) && is_at_cut) job_snapshot_renew(eval->job);
+    return !floor_is_obsolete(eval, floor);
+}
+
+/* Returns false after a conflict. The keys were selected in their state at the floor. */
+static bool put_fields(struct search *search, const struct floor *floor, bool is_at_cut,
+                       struct buf *out)
+{
+    struct eval *eval = search->eval;
+    struct search_rows rows;
+    struct reader plan = reader_of(eval->args[3]);
+    if (!slice_equal(reader_sized(&plan), search->definition) || floor_is_obsolete(eval, floor))
+        return false;
+    const bool has_cut = is_at_cut && search_open_cut(search, floor->revision);
+    search_acquire(search);
+    search_release(search); /* Only its snapshot is needed. */
+
+    search_rows_open(&rows, eval, &search->request);
+    search_page_restore(&rows, slice_of(plan.at, (uint64_t)(plan.end - plan.at)));
+    for (uint64_t i = 0; i < rows.count && !has_cut; i++) {
+        task_work(eval, 2);
+        if (floor_key_has_changed(eval, floor, eval->command, rows.rows[i].key)) return false;
+    }
+    search_page_put_fields(search, &rows, out);
     return !floor_is_obsolete(eval, floor);
 }
 
@@ -110,7 +133,8 @@ static enum floor_verdict run_step(struct eval *eval, uint8_t step, const struct
                                    struct buf *out)
 {
     struct search search;
-    const bool uses_cut = step == VALIDATED_SEARCH_PLAN_CUT || step == VALIDATED_SEARCH_SELECT_CUT;
+    const bool uses_cut = step == VALIDATED_SEARCH_PLAN_CUT ||
+                          step == VALIDATED_SEARCH_SELECT_CUT || step == VALIDATED_SEARCH_FETCH_CUT;
     bool is_unchanged = true;
     if (eval->job != NULL && !job_reads_snapshot(eval->job)) return FLOOR_DECLINED;
     if (uses_cut) search_require_leader(eval);
@@ -118,6 +142,8 @@ static enum floor_verdict run_step(struct eval *eval, uint8_t step, const struct
     const bool exists = open_search(&search, eval);
     if (step == VALIDATED_SEARCH_SELECT || step == VALIDATED_SEARCH_SELECT_CUT) {
         is_unchanged = exists && put_rows(&search, floor, uses_cut, out);
+    } else if (step == VALIDATED_SEARCH_FETCH || step == VALIDATED_SEARCH_FETCH_CUT) {
+        is_unchanged = exists && put_fields(&search, floor, uses_cut, out);
     } else if (exists) {
         put_plan(&search, uses_cut, out);
     } else {

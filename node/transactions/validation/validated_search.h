@@ -3,9 +3,10 @@
  *
  *   request   VALIDATED_SEARCH_COMMAND   floor (floor.h)   u8 step   plan   the client's command...
  *   plan      sized definition of the index   u64 for each of the statistics (node/search/search_match.h)
- *   body      a string: u64 nanoseconds of work, and then a plan or rows (node/search/search_rows.h)
+ *   body      a string: u64 nanoseconds of work, and then a plan, a result (node/search/search_result.h) or fields
  *
  * The first two steps ignore the floor and the plan, and return this shard's plan. The others get the sum of the plans.
+ * For a fetch, a request (node/search/search_page.h) replaces the statistics.
  * A plan without a definition means that there is no such index. */
 #ifndef KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
 #define KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
@@ -20,6 +21,10 @@ enum validated_search_step {
     VALIDATED_SEARCH_SELECT = 's',
     /* Returns the rows of the snapshot at the floor's revision, unless the leader has none. */
     VALIDATED_SEARCH_SELECT_CUT = 'S',
+    /* Returns the fields of some rows, unless one of their keys has changed since the floor. */
+    VALIDATED_SEARCH_FETCH = 'f',
+    /* The same, but from the snapshot at the floor's revision if the leader still has it. */
+    VALIDATED_SEARCH_FETCH_CUT = 'F',
 };
 
 /* False if @body is malformed. @data borrows from it. */
