@@ -10,10 +10,13 @@
 #include "node/monitoring/overview.h"
 #include "node/replication/leader.h"
 #include "node/transactions/multi/txn.h"
+#include "node/engine/cluster_options.h"
 
 #define TOO_OLD_TEXT                                                                               \
     "budgets and eviction require that all members run a version that supports them: see kvctl "   \
     "status"
+#define HNSW_TOO_OLD_TEXT                                                                          \
+    "hnsw requires that all members run release 0.5 or later: see kvctl status"
 #define SIZE_TEXT "argument must be a memory value"
 #define POLICY_TEXT                                                                                \
     "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "      \
@@ -58,8 +61,31 @@ static bool parse_maxmemory(struct slice text, uint64_t *size)
     return true;
 }
 
-static const char *parse_option(struct slice name, struct slice value, struct budget *budget)
+struct options {
+    struct budget budget;
+    bool is_hnsw_approximate;
+};
+
+static struct options applied_options(const struct eval *eval)
 {
+    return (struct options){applied(eval, BUDGET_CLUSTER),
+                            cluster_options_is_hnsw_approximate(eval->shard)};
+}
+
+static bool changes_hnsw(const struct eval *eval, const struct options *options)
+{
+    return options->is_hnsw_approximate != cluster_options_is_hnsw_approximate(eval->shard);
+}
+
+static const char *parse_option(struct slice name, struct slice value, struct options *options)
+{
+    struct budget *budget = &options->budget;
+    if (slice_equal_fold(name, "hnsw")) {
+        options->is_hnsw_approximate = slice_equal_fold(value, "approximate");
+        return options->is_hnsw_approximate || slice_equal_fold(value, "exact")
+                   ? NULL
+                   : "argument(s) must be one of the following: exact, approximate";
+    }
     if (slice_equal_fold(name, "maxmemory"))
         return parse_maxmemory(value, &budget->size_max) ? NULL : SIZE_TEXT;
     if (!budget_parse_policy(value, &budget->policy) || budget->policy == BUDGET_DEFAULT)
@@ -77,19 +103,29 @@ static const char *forward_error(const struct eval *eval)
     return leader != NULL && leader->level < WIRE_LEVEL_LARGE ? TOO_OLD_TEXT : NULL;
 }
 
+static bool leader_knows(const struct eval *eval, struct slice name)
+{
+    const struct peer *leader = leader_peer(eval->core);
+    return leader == NULL || leader->level >= WIRE_LEVEL_CHUNKS || !slice_equal_fold(name, "hnsw");
+}
+
 const char *cmd_budget_check_option(const struct eval *eval, struct slice name, struct slice value)
 {
-    struct budget budget = applied(eval, BUDGET_CLUSTER);
-    const char *error = parse_option(name, value, &budget);
-    return error != NULL || is_applied(eval, BUDGET_CLUSTER, budget) ? error : forward_error(eval);
+    struct options options = applied_options(eval);
+    const char *error = parse_option(name, value, &options);
+    if (error != NULL) return error;
+    if (changes_hnsw(eval, &options))
+        return leader_knows(eval, name) ? forward_error(eval) : HNSW_TOO_OLD_TEXT;
+    return is_applied(eval, BUDGET_CLUSTER, options.budget) ? NULL : forward_error(eval);
 }
 
 bool cmd_budget_forward(struct eval *eval, struct buf *successor)
 {
-    struct slice args[6] = {slice_text(CONFIG_CHANGE), slice_text("SET")};
+    struct slice args[2 + 2 * CLUSTER_OPTIONS_COUNT] = {slice_text(CONFIG_CHANGE),
+                                                        slice_text("SET")};
     uint32_t count = 2;
     for (uint32_t at = 2; at < eval->count && count < sizeof args / sizeof args[0]; at += 2) {
-        if (!budget_is_option(eval->args[at])) continue;
+        if (!cluster_options_has(eval->args[at]) || !leader_knows(eval, eval->args[at])) continue;
         args[count++] = eval->args[at];
         args[count++] = eval->args[at + 1];
     }
@@ -104,17 +140,21 @@ bool cmd_budget_forward(struct eval *eval, struct buf *successor)
 
 void cmd_budget_change(struct eval *eval)
 {
-    struct budget budget = applied(eval, BUDGET_CLUSTER);
+    struct options options = applied_options(eval);
     bool is_valid = eval->count % 2 == 0 && slice_equal_fold(eval->args[1], "set");
     for (uint32_t at = 2; is_valid && at < eval->count; at += 2) {
-        is_valid = budget_is_option(eval->args[at]) &&
-                   parse_option(eval->args[at], eval->args[at + 1], &budget) == NULL;
+        is_valid = cluster_options_has(eval->args[at]) &&
+                   parse_option(eval->args[at], eval->args[at + 1], &options) == NULL;
     }
-    if (is_valid) {
-        change(eval, BUDGET_CLUSTER, budget);
-    } else {
+    if (!is_valid) {
         eval_syntax_error(eval);
+        return;
     }
+    if (changes_hnsw(eval, &options)) {
+        if (!eval_requires_level(eval, WIRE_LEVEL_CHUNKS, "ERR " HNSW_TOO_OLD_TEXT)) return;
+        cluster_options_store_hnsw(eval, options.is_hnsw_approximate);
+    }
+    change(eval, BUDGET_CLUSTER, options.budget);
 }
 
 /* ---- KV.BUDGET and KV.DATABASES -------------------------------------------------------------- */

@@ -1,6 +1,6 @@
 /* cmd_budget.h - the commands for budgets and eviction policies (node/engine/memory/budget.h).
  *
- * CONFIG SET is a local command. It passes maxmemory and maxmemory-policy to the leader as the internal command
+ * CONFIG SET is a local command. It passes the options of cluster_options.h to the leader as the internal command
  * CONFIG_CHANGE, which has the same syntax, and replies once this node has applied the change (barrier.h). */
 #ifndef KV_COMMANDS_SERVER_CMD_BUDGET_H
 #define KV_COMMANDS_SERVER_CMD_BUDGET_H

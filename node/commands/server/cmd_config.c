@@ -22,6 +22,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
+#include "node/engine/cluster_options.h"
 
 #define VALUE_SIZE 32u
 
@@ -116,6 +117,9 @@ void cmd_config_get(struct eval *eval)
     count += get_number(eval, &pairs, "maxmemory", budget.size_max);
     count += get_text(eval, &pairs, "maxmemory-policy",
                       slice_text(budget_policy_name(budget.policy)));
+    count += get_text(
+        eval, &pairs, "hnsw",
+        slice_text(cluster_options_is_hnsw_approximate(eval->shard) ? "approximate" : "exact"));
     count += get_number(eval, &pairs, "maxclients", sessions_max(core));
     count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
     count += get_text(eval, &pairs, CONFIG_PREZERO_ALIAS,
@@ -249,7 +253,7 @@ static bool set_one(struct eval *eval, struct slice name, struct slice value,
 {
     char room[VALUE_SIZE];
     bool ok = true;
-    if (budget_is_option(name)) {
+    if (cluster_options_has(name)) {
         const char *error = cmd_budget_check_option(eval, name, value);
         if (error != NULL) refuse(eval, name, error);
         return error == NULL;

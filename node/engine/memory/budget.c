@@ -115,8 +115,3 @@ struct budget_usage budget_usage(const struct shard *shard, uint32_t name)
                                  .is_used = name == 0 || size > 0 || own.size_max != 0 ||
                                             own.policy != BUDGET_DEFAULT};
 }
-
-bool budget_is_option(struct slice name)
-{
-    return slice_equal_fold(name, "maxmemory") || slice_equal_fold(name, "maxmemory-policy");
-}

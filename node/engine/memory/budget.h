@@ -73,7 +73,5 @@ struct budget budget_reported(const struct shard *shard, uint32_t name);
 /* Returns the bytes that clients can see in the stored @database (budget_size.h). */
 uint64_t budget_size(const struct shard *shard, uint32_t database);
 struct budget_usage budget_usage(const struct shard *shard, uint32_t name);
-/* True for maxmemory and maxmemory-policy, which are replicated like budgets. */
-bool budget_is_option(struct slice name);
 
 #endif

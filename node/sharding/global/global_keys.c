@@ -24,9 +24,10 @@ static const struct slice version_key = KEY("global");
 static const struct slice flush_key = KEY(SCRIPTS_FLUSH_NAME);
 static const struct slice seen_prefix = KEY("seen:");
 /* In key order. */
-static const struct slice prefixes[] = {
-    KEY("alias:"),  KEY("code:"),  KEY("function:"),        KEY("index:"), KEY("libraries"),
-    KEY("loaded:"), KEY("quota:"), KEY(SCRIPTS_FLUSH_NAME), KEY("user:"),  KEY("users")};
+static const struct slice prefixes[] = {KEY("alias:"),  KEY("code:"),     KEY("function:"),
+                                        KEY("index:"),  KEY("libraries"), KEY("loaded:"),
+                                        KEY("option:"), KEY("quota:"),    KEY(SCRIPTS_FLUSH_NAME),
+                                        KEY("user:"),   KEY("users")};
 #define PREFIX_COUNT (sizeof prefixes / sizeof prefixes[0])
 
 /* Iterates over the applied global keys. */

@@ -17,6 +17,7 @@
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/multi/txn_inner.h"
 #include "storage/base/check.h"
+#include "node/engine/cluster_options.h"
 
 #define DOWN_TEXT "CLUSTERDOWN no replica of the shard is available: try again later"
 
@@ -101,7 +102,7 @@ static bool changes_users_or_budgets(const struct call *call)
     if (call_has(call, SUBCOMMAND_SETS_OPTIONS)) {
         for (uint32_t at = 2; at < call->count; at += 2) {
             const struct slice name = call->args[at];
-            if (budget_is_option(name) || slice_equal_fold(name, "requirepass")) return true;
+            if (cluster_options_has(name) || slice_equal_fold(name, "requirepass")) return true;
         }
     }
     return call->command->routing == ROUTING_GLOBAL || call_has(call, SUBCOMMAND_CHANGES_USERS);
