@@ -194,8 +194,8 @@ static void check_memory_limit(struct core *core, uint64_t percent)
         "option memory-limit if it is set. Or add nodes and run `kvctl grow` before it is full.",
         "%s %" PRIu64
         " %% of the %s that the memory limit of %s allows. %s that add data are rejected with OOM.",
-        memory->has_search_indexes ? "The key index and the search indexes (see FT.INFO) use"
-                                   : "The key index uses",
+        memory->estimate_search != NULL ? "The key index and the search indexes (see FT.INFO) use"
+                                        : "The key index uses",
         is_full ? 100 : size * 100 / memory->index_size_max,
         finding_size_text(memory->index_size_max, index),
         memory->least_id == core->identity->node_id ? core->identity->name

@@ -5,6 +5,7 @@
 #include "node/search/words.h"
 #include "node/types/score.h"
 #include "storage/base/check.h"
+#include "storage/base/hash.h"
 
 #define SORT_TEXT_SIZE_MAX 128u
 #define DATA_SIZE_MAX (256u << 20)
@@ -40,14 +41,19 @@ static uint64_t begin_occurrence(const struct extract *extract)
     return extract->draft->terms.size;
 }
 
+static void count_occurrence(struct extract *extract)
+{
+    value_of(extract)->count++;
+    if (++extract->draft->head->occurrence_count > SEARCH_OCCURRENCES_MAX)
+        extract->failure = "the document has more than 2,000,000 words, tags and numbers";
+}
+
 static void end_occurrence(struct extract *extract, uint64_t begin)
 {
     struct search_draft *draft = extract->draft;
     search_term_end(&draft->terms, begin);
     put_u16(draft->terms.data + begin - sizeof(uint16_t), (uint16_t)(draft->terms.size - begin));
-    value_of(extract)->count++;
-    if (++draft->head->occurrence_count > SEARCH_OCCURRENCES_MAX)
-        extract->failure = "the document has more than 2,000,000 words, tags and numbers";
+    count_occurrence(extract);
 }
 
 static void add_stop_word(struct extract *extract, uint32_t number)
@@ -185,15 +191,62 @@ static void add_number(struct extract *extract, double number)
 static float *add_vector(struct extract *extract)
 {
     const uint32_t dimensions = field_of(extract)->vector.dimensions;
-    if (!begin_value(extract)) {
-        extract->failure = "the path matches several vectors, which is not supported";
+    (void)begin_value(extract); /* All vectors are kept. */
+    if (extract->draft->data.size > DATA_SIZE_MAX) {
+        extract->failure = "the document has too many vectors";
         return NULL;
     }
     document_charge(extract->context, 1 + dimensions / DIMENSIONS_PER_UNIT);
-    float *vector = (void *)buf_extend(&extract->draft->data, dimensions * sizeof *vector);
+    struct stored_vector *vector = (void *)buf_extend(&extract->draft->data,
+                                                      vector_stored_size(dimensions));
     end_data(extract);
-    return vector;
+    return vector->elements;
 }
+
+/* ---- unchanged fields ------------------------------------------------------------------------ */
+
+void extract_unchanged_field(struct extract *extract, uint32_t number)
+{
+    const struct search_document *previous = extract->previous;
+    struct search_draft *draft = extract->draft;
+    if (previous == NULL || !previous->values[number].is_present) return;
+    const struct search_value *old = &previous->values[number];
+    const struct search_occurrence *occurrences = search_occurrences_of(previous) + old->first;
+    const struct slice data = search_data_of(previous, number);
+    const struct slice stop_words = search_stop_words_of(previous, number);
+
+    extract->field = number;
+    struct search_value *value = value_of(extract);
+    CHECK(begin_value(extract));
+    value->size = old->size;
+    value->has_data = old->has_data;
+    value->has_stop_words = old->has_stop_words;
+    buf_append(&draft->data, data.data, (uint64_t)(stop_words.data - data.data) + stop_words.size);
+    for (uint32_t i = 0; i < old->count && extract->failure == NULL; i++) {
+        search_draft_add_known(draft, occurrences[i].term);
+        if (occurrences[i].term != NULL && field_of(extract)->kind == SCHEMA_TEXT)
+            draft->head->word_count++;
+        count_occurrence(extract);
+        document_charge(extract->context, i % 32 == 31);
+    }
+}
+
+/* Copies the current field from the previous document if that had the same @count @sources, and returns true. */
+static bool reuse_field(struct extract *extract, const struct slice *sources, uint64_t count)
+{
+    uint64_t hash = count;
+    for (uint64_t i = 0; i < count; i++) {
+        hash = hash64_seeded(sources[i].data, sources[i].size, hash);
+        document_charge(extract->context, sources[i].size / 2048 + (i % 16 == 15));
+    }
+    value_of(extract)->source_hash = hash;
+    if (extract->previous == NULL || extract->previous->values[extract->field].source_hash != hash)
+        return false;
+    extract_unchanged_field(extract, extract->field);
+    return true;
+}
+
+/* ---- hashes ---------------------------------------------------------------------------------- */
 
 void extract_hash_field(struct extract *extract, uint32_t number, struct slice value,
                         uint64_t expiry_ms)
@@ -202,6 +255,7 @@ void extract_hash_field(struct extract *extract, uint32_t number, struct slice v
     extract->field = number;
     const struct schema_field *field = field_of(extract);
     value_of(extract)->expiry_ms = expiry_ms;
+    if (reuse_field(extract, &value, 1)) return;
     if (field->kind == SCHEMA_VECTOR) {
         float *vector = add_vector(extract);
         if (vector != NULL && !vector_decode(&field->vector, value, vector))
@@ -272,6 +326,7 @@ void extract_json_field(struct extract *extract, uint32_t number, struct slice t
     const struct jsonpath_matches matches = jsonpath_select(extract->context,
                                                             field_of(extract)->path, text);
     if (matches.exceeds_limit) extract->failure = "the path has too many matches";
+    if (reuse_field(extract, matches.values, matches.count)) return;
     for (uint64_t i = 0; i < matches.count && extract->failure == NULL; i++)
         add_json(extract, matches.values[i]);
 }

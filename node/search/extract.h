@@ -8,6 +8,8 @@ struct extract {
     const struct document_context *context;
     const struct schema *schema;
     struct search_draft *draft;
+    /* The document that the draft will replace, or NULL. Its unchanged fields are copied. */
+    const struct search_document *previous;
     /* Why the key does not fit the schema, and in which field. As in Redis, such a key is not indexed at all. */
     const char *failure;
     uint32_t field;
@@ -18,6 +20,8 @@ void extract_begin(struct extract *extract, uint64_t expiry_ms);
 /* Adds @value, of a hash, as the field @number. Call in the order of the schema. */
 void extract_hash_field(struct extract *extract, uint32_t number, struct slice value,
                         uint64_t expiry_ms);
+/* Likewise, for a field that is known to be as in extract.previous. */
+void extract_unchanged_field(struct extract *extract, uint32_t number);
 /* Likewise, from the JSON @text of the whole document. The draft borrows nothing from the arena. */
 void extract_json_field(struct extract *extract, uint32_t number, struct slice text);
 

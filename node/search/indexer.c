@@ -9,11 +9,12 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/store_past.h"
+#include "node/engine/memory/ceiling.h"
+#include "node/replication/bootstrap/identity.h"
+#include "storage/base/hash.h"
 
-#define SCAN_KEYS 64u
 #define DOCUMENT_UNITS 4u
 #define RETRY_MS 250u
-#define YIELD_MS 3000u /* The replay of the log may stall a build for a moment. */
 #define FREE_COUNT 4096u
 #define KEPT_SIZE (256u * KIB) /* Of each buffer, between documents. */
 /* A slice grows by its normal size for so many queued keys, so that the indexer keeps up with the writers. */
@@ -21,8 +22,6 @@
 #define SLICES_MAX 8u
 #define LOGGED_SIZE_MAX 800u /* Of a definition. */
 #define TOO_LARGE_TEXT "the document does not fit in memory"
-
-#define EACH_INDEX(index, list) LIST_EACH(struct indexer_index, index, list, link)
 
 /* ---- the fiber ------------------------------------------------------------------------------- */
 
@@ -38,6 +37,13 @@ void indexer_clear_arena(struct indexer *indexer)
     arena_close(&indexer->arena, &indexer->core->shard->jobs.to_free);
     indexer->arena = (struct arena){.room = (uint8_t *)indexer->room,
                                     .room_size = sizeof indexer->room};
+}
+
+static void begin_document(struct indexer *indexer, struct indexer_index *index)
+{
+    CHECK(indexer->current == NULL);
+    indexer->current = index;
+    index->is_being_changed = true;
 }
 
 static void end_document(struct indexer *indexer)
@@ -70,36 +76,17 @@ static void scan(struct indexer *indexer, struct indexer_index *index)
     for (uint32_t i = 0; entry != NULL; i++, entry = keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
         if (!slice_has_prefix(info.key, prefix)) break;
-        if (i == SCAN_KEYS) {
+        if (i == INDEXER_SCAN_KEYS) {
             buf_append(&index->next_key, info.key.data, info.key.size);
             return;
         }
         index->scanned_count++;
-        if (info.type == schema->type && schema_covers(schema, info.key))
+        if (info.type != schema->type || !schema_covers(schema, info.key)) continue;
+        /* A key that has a document is current, or is queued already. */
+        if (search_index_find(&index->contents, info.key) == NULL)
             search_index_queue(&index->contents, info.key);
     }
     index->prefix++;
-}
-
-/* A new index may take what a migration may. Otherwise the leader has admitted the data, and there is some reserve. */
-static bool has_memory(const struct indexer *indexer, const struct indexer_index *index,
-                       uint64_t size)
-{
-    const struct shard *shard = indexer->core->shard;
-    const enum memory_use bulk = eviction_frees_index(&shard->eviction) ? MEMORY_CACHE_BULK
-                                                                        : MEMORY_BULK;
-    const uint64_t own = search_index_size(&index->contents);
-    if (own > index->measured_size) size += own - index->measured_size;
-    return memory_admits(shard, index->is_new && index->is_building ? bulk : MEMORY_STAGED_REMOVAL,
-                         size);
-}
-
-/* The closer bound costs a lookup for each term. */
-static bool draft_fits(const struct indexer *indexer, const struct indexer_index *index)
-{
-    return has_memory(indexer, index, search_index_cost_max(&indexer->draft)) ||
-           has_memory(indexer, index,
-                      search_index_cost(&indexer->context, &index->contents, &indexer->draft));
 }
 
 /* The entry waits behind the others, which may free memory. The index stalls once all have been rejected. */
@@ -113,7 +100,6 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
     indexer_forget_past(indexer->core, index);
     index->awaited_count = contents->queued_count;
     if (++index->rejected_count < contents->queued_count - contents->taken_count) return;
-    if (index->stall == INDEXER_RUNNING) index->stalled_ms = indexer->core->now_ms;
     if (index->stall != stall)
         logger_write(indexer->core, CONFIG_WARN, "search_index_stalled",
                      "the search index '%.*s' cannot be updated, and its searches fail: %s",
@@ -137,21 +123,20 @@ static void note_failure(struct indexer_index *index, struct slice key, uint32_t
 
 enum update_outcome {
     UPDATE_INDEXED,
-    UPDATE_DELETED, /* The key is absent, or has another type. */
+    UPDATE_DELETED, /* The key is absent, has another type, or fails the filter. */
     UPDATE_INVALID, /* A value does not fit the schema. */
     UPDATE_NO_MEMORY,
     UPDATE_UNREADABLE,
 };
 
 /* @err is the result of indexer_read(). May pause. */
-static enum update_outcome classify(const struct indexer *indexer,
-                                    const struct indexer_index *index,
-                                    const struct extract *extract, enum err err)
+static enum update_outcome classify(struct indexer *indexer, const struct indexer_index *index,
+                                    struct slice key, const struct extract *extract, enum err err)
 {
     if (err == ERR_NOT_FOUND) return UPDATE_DELETED;
     if (err != OK) return UPDATE_UNREADABLE;
     if (extract->failure != NULL) return UPDATE_INVALID;
-    return draft_fits(indexer, index) ? UPDATE_INDEXED : UPDATE_NO_MEMORY;
+    return indexer_draft_fits(indexer, index, key) ? UPDATE_INDEXED : UPDATE_NO_MEMORY;
 }
 
 /* A stall ends with the last key that it has delayed. */
@@ -165,6 +150,8 @@ static void note_taken(const struct indexer *indexer, struct indexer_index *inde
 static void complete(struct indexer *indexer, struct indexer_index *index,
                      struct search_entry *entry, const struct search_draft *draft, bool has_failed)
 {
+    index->checkpoint.change_count += draft != NULL ||
+                                      index->contents.slots[entry->slot].document != NULL;
     search_index_put(&indexer->context, &index->contents, entry, draft, has_failed);
     index->rejected_count = 0;
     note_taken(indexer, index);
@@ -182,12 +169,12 @@ static void retry_later(struct indexer *indexer, struct indexer_index *index,
 static void update(struct indexer *indexer, struct indexer_index *index, struct search_entry *entry)
 {
     const struct slice key = search_key_of(entry);
-    struct extract extract = {
-        .context = &indexer->context, .schema = &index->contents.schema, .draft = &indexer->draft};
+    struct extract extract = {.context = &indexer->context,
+                              .schema = &index->contents.schema,
+                              .draft = &indexer->draft,
+                              .previous = index->contents.slots[entry->slot].document};
     const bool is_unchanged = indexer_defer_later_changes(indexer->core, index, entry);
-    /* The key may be a victim, which then leaves the index only in a later round. */
-    if (indexer_is_held_before(indexer->core, index, indexer->eviction_revision))
-        index->eviction_count = index->contents.queued_count;
+    indexer_extend_fences(indexer, index);
     if (is_unchanged) {
         note_taken(indexer, index);
         return;
@@ -196,7 +183,7 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
     const enum err err = indexer_read(indexer, index->stored, key, &extract);
     indexer->reading = NULL;
 
-    switch (classify(indexer, index, &extract, err)) {
+    switch (classify(indexer, index, key, &extract, err)) {
     case UPDATE_INDEXED: complete(indexer, index, entry, &indexer->draft, false); break;
     case UPDATE_DELETED: complete(indexer, index, entry, NULL, false); break;
     case UPDATE_INVALID:
@@ -214,21 +201,8 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
 static bool is_runnable(const struct indexer *indexer, const struct indexer_index *index)
 {
     return !indexer_is_current(index) && indexer->core->now_ms >= index->retry_ms &&
+           !checkpoint_load_waits(indexer, index) &&
            !jobs_is_pinned(&indexer->core->shard->jobs, index);
-}
-
-static void measure(const struct indexer *indexer)
-{
-    struct store_changes *changes = store_changes(indexer->core->shard->store);
-    uint64_t size = 0;
-    memset(changes->database_sizes, 0, sizeof changes->database_sizes);
-    EACH_INDEX(index, &indexer->indexes) {
-        index->measured_size = search_index_size(&index->contents);
-        changes->database_sizes[index->stored] += index->measured_size;
-        size += index->measured_size;
-    }
-    EACH_INDEX(index, &indexer->retired) size += search_index_size(&index->contents);
-    store_set_derived_size(indexer->core->shard->store, size);
 }
 
 static bool is_scanning(const struct indexer_index *index)
@@ -240,7 +214,7 @@ static bool is_scanning(const struct indexer_index *index)
 static bool is_scan_due(const struct indexer_index *index)
 {
     const bool is_its_turn = index->contents.taken_count - index->scan_taken_count >=
-                                 UINT64_C(2) * SCAN_KEYS &&
+                                 UINT64_C(2) * INDEXER_SCAN_KEYS &&
                              index->rejected_count == 0 && index->stall == INDEXER_RUNNING;
     return is_scanning(index) && (index->contents.queue_head == NULL || is_its_turn);
 }
@@ -248,25 +222,29 @@ static bool is_scan_due(const struct indexer_index *index)
 /* Serves the first index that has work, and returns false if there is none. */
 static bool step(struct indexer *indexer)
 {
-    EACH_INDEX(index, &indexer->indexes) {
+    INDEXER_EACH(index, &indexer->indexes)
+    {
         if (!is_runnable(indexer, index)) continue;
         struct search_index *contents = &index->contents;
-        if (is_scan_due(index)) {
+        if (index->checkpoint.loading != NULL) {
+            begin_document(indexer, index);
+            checkpoint_load_step(indexer, index);
+            end_document(indexer);
+            indexer_note_progress(indexer, index);
+        } else if (is_scan_due(index)) {
             scan(indexer, index);
             indexer_note_progress(indexer, index);
             index->scan_taken_count = contents->taken_count;
             index->awaited_count = contents->queued_count;
-            indexer->units -= SCAN_KEYS / 2;
+            indexer->units -= INDEXER_SCAN_KEYS / 2;
         } else if (index->is_building && !is_scanning(index) &&
                    contents->taken_count >= index->awaited_count) {
             index->is_building = false;
             indexer_forget_past(indexer->core, index);
         } else {
-            CHECK(indexer->current == NULL);
             CHECK(contents->queue_head != NULL);
             indexer_advance(indexer->core, index);
-            indexer->current = index;
-            index->is_being_changed = true;
+            begin_document(indexer, index);
             update(indexer, index, search_index_take(contents));
             end_document(indexer);
         }
@@ -312,6 +290,7 @@ static void limit_working_memory(struct indexer *indexer)
 static void retire(struct indexer *indexer, struct indexer_index *index)
 {
     if (indexer->current == index) abandon_document(indexer);
+    checkpoint_discard(indexer, index);
     list_remove(&index->link);
     list_append(&indexer->retired, &index->link);
 }
@@ -324,6 +303,7 @@ static bool free_some(struct indexer *indexer, struct indexer_index *index, uint
 
     if (!search_index_free_some(&index->contents, count)) return false;
     list_remove(&index->link);
+    checkpoint_end_load(indexer, index);
     jobs_discard_keydir(jobs, index->contents.terms);
     arena_close(&index->arena, &jobs->to_free);
     buf_close(&index->next_key);
@@ -340,8 +320,17 @@ static uint64_t count_keys(const struct keydir *keys, struct slice prefix, struc
     return keydir_rank(keys, buf_slice(end)) - (prefix.size > 0 ? keydir_rank(keys, prefix) : 0);
 }
 
-/* False if @definition is not valid. */
-static bool add(struct indexer *indexer, struct slice key, struct slice definition, bool is_new)
+/* A forced recovery can reuse revisions, and changes the cluster id. */
+static uint64_t id_of(const struct core *core, const struct indexer_index *index)
+{
+    const uint64_t parts[] = {core->identity->cluster_id, core->identity->directory_id,
+                              index->stored, hash64(index->key.data, index->key.size),
+                              hash64(index->definition.data, index->definition.size)};
+    return hash64(parts, sizeof parts);
+}
+
+/* NULL if @definition is not valid. */
+static struct indexer_index *add(struct indexer *indexer, struct slice key, struct slice definition)
 {
     const struct shard *shard = indexer->core->shard;
     char error[ARGUMENTS_ERROR_SIZE];
@@ -356,22 +345,24 @@ static bool add(struct indexer *indexer, struct slice key, struct slice definiti
     index->stored = databases_stored(shard, schema_key_database(key));
     index->contents.hash_seed = shard->storage_id;
     index->is_listed = index->is_building = true;
-    index->is_new = is_new;
+    index->id = id_of(indexer->core, index);
     if (!schema_parse(&context, index->definition, schema, error)) {
         retire(indexer, index);
-        return false;
+        return NULL;
     }
     index->scope = indexer_scope(index);
     const struct keydir *keys = store_keydir(shard->store, space_of_keys(index->stored));
     for (uint32_t i = 0; i < schema->prefix_count; i++)
         index->expected_count += count_keys(keys, schema->prefixes[i], &index->next_key);
     index->next_key.size = 0;
-    return true;
+    if (!store_changes(shard->store)->rebuild.has_caught_up) checkpoint_begin_load(indexer, index);
+    return index;
 }
 
 static struct indexer_index *find(const struct indexer *indexer, struct slice key)
 {
-    EACH_INDEX(index, &indexer->indexes) {
+    INDEXER_EACH(index, &indexer->indexes)
+    {
         if (slice_equal(index->key, key)) return index;
     }
     return NULL;
@@ -401,13 +392,23 @@ static void log_drop(const struct indexer *indexer, const struct indexer_index *
     buf_close(&text);
 }
 
+/* An index that FT.ALTER or SWAPDB replaces, its @predecessor, passes its state on. */
+static bool is_new(const struct shard *shard, const struct indexer_index *index,
+                   const struct indexer_index *predecessor, uint64_t revision)
+{
+    if (predecessor != NULL &&
+        predecessor->contents.schema.created_index == index->contents.schema.created_index)
+        return indexer_is_optional(predecessor);
+    return revision_index(revision) > store_changes(shard->store)->opened_index;
+}
+
 /* Definitions are few and small, and change rarely, so this may wait for the disk. */
 static void read_definitions(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
     struct keydir_cursor cursor;
     bool is_complete = true;
-    EACH_INDEX(index, &indexer->indexes) index->is_listed = false;
+    INDEXER_EACH(index, &indexer->indexes) index->is_listed = false;
     for (const struct keydir_entry *entry = first_definition(shard->store, &cursor);
          entry != NULL && reserved_is_index(keydir_entry_key(entry));
          entry = keydir_next(&cursor)) {
@@ -418,15 +419,17 @@ static void read_definitions(struct indexer *indexer)
             is_complete = false;
         } else if (index == NULL || !slice_equal(index->definition, value) ||
                    index->stored != databases_stored(shard, schema_key_database(key))) {
-            is_complete &= add(indexer, key, value,
-                               revision_index(keydir_info(entry).revision) >
-                                   store_changes(shard->store)->opened_index);
+            struct indexer_index *added = add(indexer, key, value);
+            is_complete &= added != NULL;
+            if (added != NULL)
+                added->is_new = is_new(shard, added, index, keydir_info(entry).revision);
         } else {
             index->is_listed = true;
         }
     }
     store_changes(shard->store)->spaces = 0;
-    EACH_INDEX(index, &indexer->indexes) {
+    INDEXER_EACH(index, &indexer->indexes)
+    {
         if (index->is_listed)
             store_changes(shard->store)->spaces |= 1u << space_of_keys(index->stored);
         if (index->is_listed) continue;
@@ -456,7 +459,8 @@ static void queue_changes(struct indexer *indexer, struct store_changes *changes
         const uint8_t stored = reader_u8(&reader);
         const uint64_t revision = reader_u64(&reader);
         const struct slice key = reader_sized(&reader);
-        EACH_INDEX(index, &indexer->indexes) {
+        INDEXER_EACH(index, &indexer->indexes)
+        {
             if (index->stored != stored) continue;
             if (key.size == 0) {
                 retire(indexer, index);
@@ -488,12 +492,13 @@ struct indexer *indexer_follow(struct core *core)
     struct keydir_cursor cursor;
     if (!changes->is_due) return core->indexer;
     if (changes->is_opened) changes->opened_index = store_last_index(core->shard->store);
-    if (core->indexer == NULL && first_definition(core->shard->store, &cursor) != NULL)
+    if (core->indexer == NULL && (first_definition(core->shard->store, &cursor) != NULL ||
+                                  (changes->is_opened && checkpoint_has_files(core->shard->disk))))
         core->indexer = create(core);
     struct indexer *indexer = core->indexer;
     if (indexer != NULL) {
         if (changes->is_opened) {
-            EACH_INDEX(index, &indexer->indexes) retire(indexer, index);
+            INDEXER_EACH(index, &indexer->indexes) retire(indexer, index);
         }
         queue_changes(indexer, changes);
         if (changes->is_opened || changes->has_new_definitions ||
@@ -510,7 +515,8 @@ struct indexer *indexer_follow(struct core *core)
 static void run_slice(struct indexer *indexer)
 {
     uint64_t backlog = 0;
-    EACH_INDEX(index, &indexer->indexes) {
+    INDEXER_EACH(index, &indexer->indexes)
+    {
         if (index->stall == INDEXER_RUNNING)
             backlog += index->contents.queued_count - index->contents.taken_count;
     }
@@ -526,50 +532,19 @@ static void run_slice(struct indexer *indexer)
     list_append(&indexer->indexes, first);
 }
 
-/* Lets eviction continue once its victims have left the indexes, so that it does not evict twice for one excess. */
-static void follow_eviction(struct indexer *indexer)
-{
-    struct shard *shard = indexer->core->shard;
-    struct eviction *eviction = &shard->eviction;
-    if (!eviction->awaits_indexer || eviction->batch > shard->batches.retired_number) return;
-    bool is_followed = list_empty(&indexer->retired);
-    if (indexer->eviction_batch != eviction->batch)
-        indexer->eviction_revision = store_newest_revision(shard->store);
-    EACH_INDEX(index, &indexer->indexes) {
-        if (indexer->eviction_batch != eviction->batch) {
-            index->eviction_count = index->contents.queued_count;
-            index->retry_ms = 0;
-        }
-        is_followed &= index->contents.taken_count - index->is_being_changed >=
-                       index->eviction_count;
-    }
-    indexer->core->more |= indexer->eviction_batch != eviction->batch;
-    indexer->eviction_batch = eviction->batch;
-    if (!is_followed) return;
-    eviction->awaits_indexer = false;
-    eviction_refresh(shard);
-}
-
-/* True if writes should wait near the memory limit. A build always has a few keys queued, and a stall may never end
- * unless eviction is making room. */
-static bool lags_behind_writes(const struct indexer *indexer, const struct indexer_index *index)
-{
-    const uint64_t backlog = index->contents.queued_count - index->contents.taken_count;
-    if (index->stall != INDEXER_RUNNING)
-        return backlog > SCAN_KEYS && eviction_is_freeing_index(&indexer->core->shard->eviction);
-    return index->is_building ? backlog > SCAN_KEYS : is_runnable(indexer, index);
-}
-
-/* A restart forgets that an index has never fitted. Its build then takes the memory that was left for writes, so it
- * begins again within the limit for new indexes. */
+/* A build that cannot end would keep the memory that writes need, so it begins again within the limit for new indexes.
+ * Until the replicas have caught up, the node may hold keys that are about to be deleted. */
 static void yield_to_writes(struct indexer *indexer, struct indexer_index *index)
 {
     const struct shard *shard = indexer->core->shard;
-    if (index->stall != INDEXER_NO_MEMORY || !index->is_building || index->is_new ||
-        indexer->core->now_ms < index->stalled_ms + YIELD_MS || !memory_is_full(shard) ||
+    if (index->stall != INDEXER_NO_MEMORY || !index->is_building || indexer_is_optional(index) ||
+        !store_changes(shard->store)->rebuild.has_caught_up || !ceiling_is_settled(indexer->core) ||
+        !list_empty(&indexer->retired) || !memory_is_full(shard) ||
         eviction_frees_index(&shard->eviction))
         return;
-    (void)add(indexer, index->key, index->definition, true); /* It has been parsed before. */
+    struct indexer_index *successor = add(indexer, index->key, index->definition);
+    CHECK(successor != NULL); /* It has been parsed before. */
+    successor->has_yielded = true;
     retire(indexer, index);
 }
 
@@ -580,31 +555,42 @@ NOINLINE void indexer_turn(struct core *core)
     if (indexer == NULL) return;
     bool has_work = false;
     bool is_behind = indexer->definitions_ms != 0;
-    EACH_INDEX(index, &indexer->indexes) yield_to_writes(indexer, index);
-    EACH_INDEX(index, &indexer->indexes) has_work |= is_runnable(indexer, index);
+    INDEXER_EACH(index, &indexer->indexes) yield_to_writes(indexer, index);
+    INDEXER_EACH(index, &indexer->indexes) has_work |= is_runnable(indexer, index);
     if (has_work || indexer->current != NULL) {
         run_slice(indexer);
         core->more |= indexer->units < 0 || (indexer->has_waiters && !fetch_waits(indexer->fetch));
         indexer->has_waiters = false;
     }
-    EACH_INDEX(index, &indexer->retired) {
+    INDEXER_EACH(index, &indexer->retired)
+    {
         if (indexer_keep_for_searches(core, index) || jobs_is_pinned(&shard->jobs, index)) continue;
         (void)free_some(indexer, index, FREE_COUNT); /* The rest follows. */
         core->more = true;
         break;
     }
-    shard->memory.has_search_indexes = !list_empty(&indexer->indexes);
-    shard->memory.is_indexing = false;
     shard->snapshots.index_size = 0;
-    EACH_INDEX(index, &indexer->indexes) {
+    INDEXER_EACH(index, &indexer->indexes)
+    {
         shard->snapshots.index_size += indexer_trim_history(core, index);
         is_behind |= !indexer_is_current(index) || index->contents.history.count > 0;
-        shard->memory.is_indexing |= lags_behind_writes(indexer, index);
     }
-    measure(indexer);
-    follow_eviction(indexer);
+    indexer_account_memory(indexer);
+    checkpoint_turn(indexer);
     store_changes(shard->store)->is_due = is_behind || shard->eviction.awaits_indexer ||
+                                          shard->memory.search_reserved_size > 0 ||
+                                          indexer->writer.stage != CHECKPOINT_IDLE ||
                                           !list_empty(&indexer->retired);
+}
+
+void indexer_tick(struct core *core)
+{
+    struct indexer *indexer = indexer_follow(core);
+    if (indexer == NULL) return;
+    indexer_estimate_close(&indexer->estimate);
+    indexer_log_sizes(indexer);
+    checkpoint_tick(indexer);
+    store_changes(core->shard->store)->is_due |= indexer->writer.stage != CHECKPOINT_IDLE;
 }
 
 void indexer_catch_up(struct core *core)
@@ -632,7 +618,8 @@ const struct indexer_index *indexer_next(const struct core *core, const struct i
 const struct indexer_index *indexer_find_stalled(const struct core *core)
 {
     if (core->indexer == NULL) return NULL;
-    EACH_INDEX(index, &core->indexer->indexes) {
+    INDEXER_EACH(index, &core->indexer->indexes)
+    {
         if (index->stall != INDEXER_RUNNING) return index;
     }
     return NULL;
@@ -653,8 +640,13 @@ void indexer_close(struct core *core)
     struct indexer *indexer = core->indexer;
     if (indexer == NULL) return;
     end_document(indexer);
-    EACH_INDEX(index, &indexer->indexes) (void)free_some(indexer, index, UINT64_MAX);
-    EACH_INDEX(index, &indexer->retired) (void)free_some(indexer, index, UINT64_MAX);
+    INDEXER_EACH(index, &indexer->indexes)(void) free_some(indexer, index, UINT64_MAX);
+    INDEXER_EACH(index, &indexer->retired)(void) free_some(indexer, index, UINT64_MAX);
+    checkpoint_close_writer(indexer);
+    indexer_estimate_close(&indexer->estimate);
+    buf_close(&indexer->counted_hashes);
+    buf_close(&indexer->record_key);
+    core->shard->memory.estimate_search = NULL;
     fiber_destroy(indexer->fiber);
     buf_close(&indexer->value);
     buf_close(&indexer->subkey);

@@ -1,8 +1,8 @@
 /* indexer.h - keeps the search indexes of a replica up to date with its applied keys.
  *
- * Every replica has all indexes, so a new leader needs no rebuild. They are not stored: a node builds them after each
- * start, as it builds a new one, by queuing the existing keys. Applying an entry only lists the changed keys
- * (storage/store_changes.h). The indexer reads their values afterwards, on a fiber, one slice per iteration.
+ * Every replica has all indexes, so a new leader needs no rebuild. A node builds them after each start, as it builds a
+ * new one, by queuing the existing keys that no checkpoint (checkpoint.h) has. Applying an entry only lists the changed
+ * keys (storage/store_changes.h). The indexer reads their values afterwards, on a fiber, one slice per iteration.
  *
  * An index is current when it is built and its queue is empty. It then holds exactly the applied keys that it covers,
  * including expired and foreign ones. A job that has pinned it (job_pin()) keeps it from taking further keys, and
@@ -10,7 +10,7 @@
 #ifndef KV_SEARCH_INDEXER_H
 #define KV_SEARCH_INDEXER_H
 
-#include "node/search/search_index.h"
+#include "node/search/checkpoint.h"
 #include "raft/peer.h"
 #include "storage/base/list.h"
 #include "storage/store_changes.h"
@@ -21,18 +21,22 @@ struct core;
 /* Why an index is not being updated. The indexer retries. */
 enum indexer_stall { INDEXER_RUNNING, INDEXER_NO_MEMORY, INDEXER_UNREADABLE };
 
+/* What waits until the indexes have followed certain writes. */
+enum indexer_fence_kind { INDEXER_EVICTION, INDEXER_RESERVATION, INDEXER_FENCES };
+
 struct indexer_index {
     struct search_index contents;
     struct list link;
     struct arena arena;
     struct slice key, definition; /* The reserved key and its value. */
+    uint64_t id;                  /* A hash of those, its stored database and its Raft group. */
     uint8_t stored;               /* The stored number of its database. */
     bool is_listed;               /* Its definition was found by the last pass over all of them. */
     bool is_being_changed;        /* The fiber is in the middle of a document. */
     /* The scan of the existing keys, one prefix after the other. */
     bool is_building;
-    /* It was created while this replica ran, or has not fitted after a restart, so no memory is reserved for it. */
-    bool is_new;
+    bool is_new;      /* It is not known to have been complete before. */
+    bool has_yielded; /* A build with reserved memory has not fitted. */
     /* It existed when the replica had caught up, and has not been built and taken rebuild_count keys since. */
     bool is_rebuilding;
     uint64_t rebuild_count;
@@ -42,10 +46,11 @@ struct indexer_index {
     uint64_t measured_size; /* Its part of store_changes.derived_size. */
     /* contents.queued_count after the last scanned or rejected key. Builds and stalls end when that has been taken. */
     uint64_t awaited_count;
-    uint64_t scan_taken_count; /* contents.taken_count at the last step of the scan. */
-    uint64_t eviction_count;   /* contents.queued_count after the last eviction. */
+    uint64_t scan_taken_count;             /* contents.taken_count at the last step of the scan. */
+    uint64_t fence_counts[INDEXER_FENCES]; /* contents.queued_count after those writes. */
+    struct checkpoint checkpoint;
     enum indexer_stall stall;
-    uint64_t stalled_ms, retry_ms;
+    uint64_t retry_ms;
     uint64_t rejected_count;          /* Consecutive entries that went back into the queue. */
     struct read_snapshot_scope scope; /* What its searches read. */
     uint64_t first_revision;          /* It was incomplete before this revision. */
@@ -64,7 +69,11 @@ struct indexer_index {
 
 /* Does a slice of the work. Call at the end of an iteration, while store_changes.is_due. */
 void indexer_turn(struct core *core);
-/* The same for a command that needs an index now, at most once per iteration. Not for jobs. */
+/* Call periodically. */
+void indexer_tick(struct core *core);
+/* True while a stopping node should wait for a checkpoint. */
+bool indexer_delays_stop(struct core *core);
+/* indexer_turn() for a command that needs an index now, at most once per iteration. Not for jobs. */
 void indexer_catch_up(struct core *core);
 /* Returns the state of the rebuild. Call in every iteration until store_changes.rebuild.is_done. */
 enum peer_search indexer_watch_rebuild(struct core *core);
@@ -80,6 +89,11 @@ bool indexer_lacks_definitions(const struct core *core);
 static inline bool indexer_is_current(const struct indexer_index *index)
 {
     return !index->is_building && !index->is_being_changed && index->contents.queue_head == NULL;
+}
+/* True if writes have priority over the build of @index when memory is short. */
+static inline bool indexer_is_optional(const struct indexer_index *index)
+{
+    return index->is_building && (index->is_new || index->has_yielded);
 }
 /* Updates passed_revision of an @index that indexer_find() has just returned. */
 void indexer_advance(const struct core *core, struct indexer_index *index);

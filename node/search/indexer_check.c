@@ -20,7 +20,8 @@ static void check_progress(const struct indexer *indexer, const struct indexer_i
 
     /* Builds, stalls and eviction would wait for keys that are never queued. */
     CHECK(index->awaited_count <= contents->queued_count);
-    CHECK(index->eviction_count <= contents->queued_count);
+    for (uint32_t kind = 0; kind < INDEXER_FENCES; kind++)
+        CHECK(index->fence_counts[kind] <= contents->queued_count);
     CHECK(index->scan_taken_count <= contents->taken_count);
 
     /* Only an update ends a stall, and searches fail until then. */
@@ -47,7 +48,8 @@ static void check_keys(const struct indexer_index *index, struct store *store)
 {
     const struct search_index *contents = &index->contents;
     const struct keydir *keys = store_keydir(store, space_of_keys(index->stored));
-    CHECK(contents->slot_count == count_covered(index, keys));
+    if (contents->schema.filter.size == 0)
+        CHECK(contents->slot_count == count_covered(index, keys));
 
     for (uint32_t i = 0; i < contents->slot_count; i++) {
         const struct search_slot slot = contents->slots[i];
@@ -70,7 +72,12 @@ static void check_idle(const struct indexer *indexer, const struct store_changes
     CHECK(changes->keys.size == 0);
     CHECK(indexer->definitions_ms == 0);
     CHECK(list_empty(&indexer->retired));
-    CHECK(!shard->memory.is_indexing); /* Writes would wait forever near the memory limit. */
+    CHECK(indexer->writer.stage == CHECKPOINT_IDLE);
+
+    /* Writes would wait forever, or be rejected, near the memory limit. */
+    CHECK(!shard->memory.is_search_stalled);
+    CHECK(shard->memory.search_reserved_size == 0);
+    CHECK(shard->memory.search_rebuild_size == 0);
 
     uint32_t spaces = 0;
     uint64_t size = 0;

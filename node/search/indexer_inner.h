@@ -1,6 +1,9 @@
 /* indexer_inner.h - internals shared by the source files of indexer.h.
  *
  *   indexer.c           definitions, changes and scheduling
+ *   indexer_estimate.c  bounds the memory of a write
+ *   indexer_memory.c    limits and reservations
+ *   indexer_sizes.c     logs the sizes of the indexes
  *   indexer_read.c      reads one key into a draft
  *   indexer_rebuild.c   follows the rebuild after a start
  *   indexer_snapshots.c provides the revisions of snapshots */
@@ -11,6 +14,22 @@
 #include "node/search/indexer.h"
 
 #define INDEXER_ROOM_SIZE (16u * 1024u)
+#define INDEXER_SCAN_KEYS 64u
+#define INDEXER_EACH(index, list) LIST_EACH(struct indexer_index, index, list, link)
+
+struct growth;
+
+/* To which indexer_index.fence_counts refer. */
+struct indexer_fence {
+    uint64_t batch;
+    uint64_t revision; /* That batch was applied by then. */
+};
+
+/* The buffers of indexer_estimate(), which runs while the fiber is paused. */
+struct indexer_estimate {
+    struct search_draft draft;
+    struct buf value, subkey;
+};
 
 struct indexer {
     struct core *core;
@@ -18,8 +37,14 @@ struct indexer {
     struct list retired;     /* Dropped or replaced, and not yet freed. */
     uint64_t definitions_ms; /* When to read an unreadable definition again; 0: there is none. */
     uint64_t caught_up_turn;
-    uint64_t eviction_batch;    /* To which indexer_index.eviction_count refers. */
-    uint64_t eviction_revision; /* That batch was applied by then. */
+    struct indexer_fence fences[INDEXER_FENCES];
+    /* The part of memory.search_reserved_size for the writes up to that batch. */
+    uint64_t round_size, round_batch;
+    struct indexer_estimate estimate;
+    struct buf counted_hashes; /* For struct search_counted, */
+    uint64_t counted_seed;     /* with the last seed. */
+    struct buf record_key;
+    struct checkpoint_writer writer;
     bool has_waiters;
 
     /* The fiber, and what it holds while it is paused. */
@@ -42,9 +67,32 @@ struct indexer *indexer_follow(struct core *core);
 void indexer_note_progress(const struct indexer *indexer, const struct indexer_index *index);
 void indexer_clear_arena(struct indexer *indexer);
 /* Fills extract.draft from @key in the stored @database, as the current index must see it. May pause. ERR_NOT_FOUND:
- * it is absent, or has another type. Any other error: it cannot be read. */
+ * it is absent, has another type, or fails the filter. Any other error: it cannot be read. */
 enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
                       struct extract *extract);
+
+/* ---- indexer_memory.c ------------------------------------------------------------------------ */
+
+/* True if indexer.draft may become the document of @key. May pause. */
+bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *index,
+                        struct slice key);
+/* Call after a key may have been queued again for a later round, which the fences must then wait for. */
+void indexer_extend_fences(const struct indexer *indexer, struct indexer_index *index);
+/* Reports the sizes of the indexes, and releases reservations. Call after each slice. */
+void indexer_account_memory(struct indexer *indexer);
+
+/* ---- indexer_estimate.c ---------------------------------------------------------------------- */
+
+/* For memory.estimate_search. */
+void indexer_estimate(struct shard *shard, const struct effect *effect, struct growth *growth);
+void indexer_estimate_close(struct indexer_estimate *estimate);
+
+/* ---- indexer_sizes.c ------------------------------------------------------------------------- */
+
+/* Returns the memory that @index is entitled to and has yet to take. Updates indexer_index.is_new from the log. */
+uint64_t indexer_missing_size(struct indexer *indexer, struct indexer_index *index);
+/* Does nothing unless this replica leads. */
+void indexer_log_sizes(struct indexer *indexer);
 
 /* ---- indexer_snapshots.c --------------------------------------------------------------------- */
 

@@ -2,15 +2,13 @@
  *
  * Commands read keys through eval.h, which needs a session and a leader, and hides what has expired. This reads the
  * applied state as it is. The key may change at any pause. It is then queued again, so a mixed result is never used. */
-#include <sodium.h>
-
 #include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
 #include "node/server/util/fiber.h"
 #include "storage/format/compress.h"
-#include "storage/format/long_name.h"
 #include "storage/store_value.h"
 #include "storage/store_past.h"
+#include "node/search/index_filter.h"
 
 /* Makes @value one that stays valid across pauses. ERR_AGAIN: it is being read. */
 static enum err load(struct indexer *indexer, const struct keydir_entry *entry, struct slice *value)
@@ -70,65 +68,22 @@ static enum err get(struct indexer *indexer, uint16_t space, struct slice key, e
 
 /* ---- hashes ---------------------------------------------------------------------------------- */
 
-/* A delta that is being merged has the newer values. @name is what the subkey has. */
-static enum err get_subkey(struct indexer *indexer, uint32_t database,
-                           const struct metadata *metadata, struct slice name,
-                           struct element *element)
+static enum err get_subkey(void *owner, struct slice subkey, struct element *element)
 {
-    const uint64_t seed = indexer->core->shard->storage_id;
-    const uint16_t space = space_of_elements(database);
-    struct slice *value = &element->value;
-    enum err err = ERR_NOT_FOUND;
-    if (!element_id_is_none(&metadata->delta))
-        err = get(indexer, space, element_key_name(&indexer->subkey, &metadata->delta, seed, name),
-                  KEY_HASH, value, &element->expiry_ms);
-    if (err == ERR_NOT_FOUND)
-        return get(indexer, space, element_key_name(&indexer->subkey, &metadata->id, seed, name),
-                   KEY_HASH, value, &element->expiry_ms);
-    if (err != OK) return err;
-    if (value->size == 0 || value->data[0] != EFFECT_PUT) return ERR_NOT_FOUND;
-    *value = slice_of(value->data + 1, value->size - 1);
-    return OK;
+    struct indexer *indexer = owner;
+    return get(indexer, space_of_elements(indexer->current->stored), subkey, KEY_HASH,
+               &element->value, &element->expiry_ms);
 }
 
-static enum err get_field(struct indexer *indexer, uint32_t database,
-                          const struct metadata *metadata, struct slice name,
-                          struct element *element)
-{
-    uint8_t reference[LONG_NAME_REFERENCE_SIZE] = LONG_NAME_MAGIC;
-    if ((metadata->flags & METADATA_SUBKEYS) == 0) {
-        for (struct slice rest = metadata->embedded;
-             metadata_element_read(KEY_HASH, &rest, element);) {
-            if (slice_equal(element->name, name)) return OK;
-        }
-        return ERR_NOT_FOUND;
-    }
-    enum err err = long_name_is_reference(name)
-                       ? ERR_NOT_FOUND
-                       : get_subkey(indexer, database, metadata, name, element);
-    if (err != ERR_NOT_FOUND || (metadata->flags & METADATA_LONG_NAMES) == 0) return err;
-    CHECK(crypto_generichash_blake2b(reference + LONG_NAME_MAGIC_SIZE,
-                                     sizeof reference - LONG_NAME_MAGIC_SIZE, name.data, name.size,
-                                     NULL, 0) == 0);
-    err = get_subkey(indexer, database, metadata, slice_of(reference, sizeof reference), element);
-    const uint64_t expiry_ms = element->expiry_ms;
-    if (err == OK && !long_name_decode(element->value, element)) return ERR_CORRUPT;
-    element->expiry_ms = expiry_ms;
-    return err;
-}
-
-static enum err read_hash(struct indexer *indexer, uint32_t database, struct slice value,
+static enum err read_hash(struct indexer *indexer, const struct hash_source *hash,
                           struct extract *extract)
 {
     const struct schema *schema = extract->schema;
-    struct metadata metadata = {0};
-    if (!metadata_decode(value, &metadata)) return ERR_CORRUPT;
-    if ((metadata.flags & METADATA_SUBKEYS) != 0)
-        memcpy(extract->draft->head->field_dues, metadata.dues, sizeof metadata.dues);
+    if ((hash->metadata.flags & METADATA_SUBKEYS) != 0)
+        memcpy(extract->draft->head->field_dues, hash->metadata.dues, sizeof hash->metadata.dues);
     for (uint32_t i = 0; i < schema->field_count && extract->failure == NULL; i++) {
-        struct element element = {0};
-        const enum err err = get_field(indexer, database, &metadata, schema->fields[i].identifier,
-                                       &element);
+        struct element element;
+        const enum err err = hash_source_get(hash, schema->fields[i].identifier, &element);
         if (err != OK && err != ERR_NOT_FOUND) return err;
         if (err == OK) extract_hash_field(extract, i, element.value, element.expiry_ms);
         document_charge(&indexer->context, 1);
@@ -142,11 +97,20 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
     struct slice value = {0};
     uint64_t expiry_ms = 0;
     const enum key_type type = extract->schema->type;
-    const enum err err = get(indexer, space_of_keys(database), key, type, &value, &expiry_ms);
+    const struct index_filter *filter = extract->schema->parsed_filter;
+    struct hash_source hash = {.storage_id = indexer->core->shard->storage_id,
+                               .subkey = &indexer->subkey,
+                               .get_subkey = get_subkey,
+                               .owner = indexer};
+    enum err err = get(indexer, space_of_keys(database), key, type, &value, &expiry_ms);
+    if (err == OK && type == KEY_HASH && !metadata_decode(value, &hash.metadata)) err = ERR_CORRUPT;
+    if (err == OK && filter != NULL)
+        err = index_filter_test(&indexer->context, filter, key, type == KEY_HASH ? &hash : NULL,
+                                value);
     if (err != OK) return err;
     extract_begin(extract, expiry_ms);
     extract->draft->head->revision = indexer->key_revision;
-    if (type == KEY_HASH) return read_hash(indexer, database, value, extract);
+    if (type == KEY_HASH) return read_hash(indexer, &hash, extract);
     for (uint32_t i = 0; i < extract->schema->field_count && extract->failure == NULL; i++) {
         extract_json_field(extract, i, value);
         indexer_clear_arena(indexer);

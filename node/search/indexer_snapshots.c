@@ -85,19 +85,19 @@ bool indexer_defer_later_changes(const struct core *core, struct indexer_index *
                                  const struct search_entry *entry)
 {
     const struct read_snapshot *snapshot = indexer_pending_snapshot(core, index);
-    if (snapshot == NULL) return false;
+    const struct search_document *document = index->contents.slots[entry->slot].document;
     const uint16_t space = space_of_keys(index->stored);
     const struct slice key = search_key_of(entry);
+    const struct keydir *keys = store_keydir(core->shard->store, space);
+    if (snapshot == NULL)
+        return document != NULL && document->revision == revision_of_entry(keydir_find(keys, key));
     const uint64_t revision = revision_of_entry(read_snapshot_find(snapshot, space, key));
 
-    bool changes = revision !=
-                   revision_of_entry(keydir_find(store_keydir(core->shard->store, space), key));
+    bool changes = revision != revision_of_entry(keydir_find(keys, key));
     /* A key may exist only in a snapshot in between. */
     while (!changes && (snapshot = next_searched(index, snapshot->next)) != NULL)
         changes = revision != revision_of_entry(read_snapshot_find(snapshot, space, key));
     if (changes) search_index_queue(&index->contents, key);
-
-    const struct search_document *document = index->contents.slots[entry->slot].document;
     return document != NULL && document->revision == revision;
 }
 

@@ -5,6 +5,7 @@
 #include "node/search/stemmer.h"
 #include "node/search/words.h"
 #include "storage/format/reserved.h"
+#include "node/search/index_filter.h"
 
 #define PREFIXES_MAX 64u
 #define VECTOR_ARGUMENTS_MAX 32u
@@ -344,6 +345,10 @@ bool schema_parse(const struct document_context *context, struct slice stored,
             return arguments_fail(error, "an index has at most %u fields", SCHEMA_FIELDS_MAX);
         if (!parse_field(context, &arguments, schema, &schema->fields[schema->field_count]))
             return false;
+    }
+    if (schema->filter.size > 0) {
+        schema->parsed_filter = index_filter_parse(context, schema, error);
+        if (schema->parsed_filter == NULL) return false;
     }
     return schema->score_field.size == 0 || add_score_field(context, schema, error);
 }

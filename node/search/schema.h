@@ -66,7 +66,7 @@ struct schema_field {
     struct slice separator; /* Of tags: one byte, or none. */
     double weight;          /* Of text. */
     struct vector_format vector;
-    /* What was requested, for FT.INFO. The search is exact either way. */
+    /* What was requested, for FT.INFO. There is no graph (search_nearest.h). */
     bool is_hnsw;
     uint64_t hnsw_m, hnsw_ef_construction;
     uint64_t hnsw_ef_runtime; /* 0: not given. */
@@ -77,11 +77,12 @@ struct schema {
     enum key_type type;
     const struct slice *prefixes; /* At least one, which may be empty. */
     uint32_t prefix_count;
-    struct slice filter;      /* An expression that a key must pass; empty: none. */
-    const char *language;     /* Static, in lower case. */
-    uint32_t folding;         /* The enum words_flag that removes case. */
-    uint32_t hints;           /* A bit for each enum schema_hint. */
-    struct slice *stop_words; /* Case-folded, and sorted. */
+    struct slice filter;                      /* An expression that a key must pass; empty: none. */
+    const struct index_filter *parsed_filter; /* NULL: none. */
+    const char *language;                     /* Static, in lower case. */
+    uint32_t folding;                         /* The enum words_flag that removes case. */
+    uint32_t hints;                           /* A bit for each enum schema_hint. */
+    struct slice *stop_words;                 /* Case-folded, and sorted. */
     uint32_t stop_word_count;
     bool has_own_stop_words;
     double score;

@@ -91,6 +91,11 @@ static bool is_visible(const struct search *search, struct visibility visibility
            is_alive(eval, document);
 }
 
+static bool is_visible_to(const void *search, const struct search_document *document)
+{
+    return is_visible(search, visibility_of(search), document);
+}
+
 /* ---- selection ------------------------------------------------------------------------------- */
 
 void search_count(struct search *search, uint64_t *statistics)
@@ -137,6 +142,8 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
         statistics = own;
     }
     if (request->needs_scores) search_match_use_statistics(&match, statistics);
+    match.is_visible = is_visible_to;
+    match.owner = search;
     search_match_find_candidates(&match);
     if (match.candidates != NULL && search->eval->shard->snapshot != NULL) search_release(search);
     /* What cannot end within this slice becomes a job before it begins. */

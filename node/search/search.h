@@ -56,7 +56,7 @@ void search_acquire(struct search *search);
 void search_release(struct search *search);
 /* Limits the time for which the parsed search runs. search_acquire() calls this. */
 void search_start_timer(const struct search *search);
-/* Sets search.index once it has followed the writes applied so far, or at once if it is being built or is stalled. */
+/* Sets search.index once it has followed the writes applied so far, or at once in its first build or a stall. */
 void search_await_writes(struct search *search);
 
 /* Adds this shard's @statistics (search_match.h). */

@@ -64,16 +64,18 @@ static void await_indexer(struct eval *eval)
     }
 }
 
+/* A shard has only a few jobs, and a build may take minutes. */
+static void await_build(struct eval *eval)
+{
+    indexer_note_waiter(eval->core);
+    if (eval->write_set == NULL || eval->shard->snapshot != NULL) restart(eval);
+    await_indexer(eval);
+}
+
 void search_await_build(struct search *search)
 {
-    struct eval *eval = search->eval;
     search_release(search);
-    while (find_running(search)->is_building) {
-        indexer_note_waiter(eval->core);
-        /* A shard has only a few jobs, and a build may take minutes. */
-        if (eval->write_set == NULL || eval->shard->snapshot != NULL) restart(eval);
-        await_indexer(eval);
-    }
+    while (find_running(search)->is_building) await_build(search->eval);
 }
 
 static void lock_database(struct eval *eval)
@@ -159,6 +161,12 @@ void search_await_writes(struct search *search)
 {
     const uint64_t revision = store_newest_revision(search->eval->shard->store);
     struct indexer_index *index = find_again(search);
+    /* Clients derive new keys from the number of documents, so a rebuild must not lower it. */
+    while (index->is_building && !indexer_is_optional(index) && index->stall == INDEXER_RUNNING) {
+        search_require_leader(search->eval);
+        await_build(search->eval);
+        index = find_again(search);
+    }
     while (!indexer_is_current(index) &&
            indexer_is_held_before(search->eval->core, index, revision)) {
         await_indexer(search->eval);

@@ -10,7 +10,11 @@
 #define TERM_OVERHEAD_SIZE 160u /* Of a new term, with its entry in the dictionary. */
 #define COPIED_KEY_SIZE_MAX 48u
 #define RARE_POSTINGS_MAX 32u
-#define RECENT_TERMS 1024u
+#define POSTINGS_STEP 16u
+#define POSTING_SIZE 9u /* With its share of the spare capacity. */
+#define ENTRY_OVERHEAD_SIZE 128u
+#define COUNTED_TERMS 65536u
+#define DIMENSIONS_PER_UNIT 256u
 #define NEW_TERM_UNITS (4u + STEMMER_UNITS)
 #define POINTER_SIZE sizeof(void *)
 
@@ -93,7 +97,7 @@ static struct search_term *add_term(struct search_index *index, struct slice byt
 {
     struct search_term *term = allocate(index, sizeof *term + bytes.size);
     term->postings = &term->only;
-    term->count = 0;
+    term->count = term->number = 0;
     term->capacity = 1;
     term->size = (uint16_t)bytes.size;
     memcpy(term->bytes, bytes.data, bytes.size);
@@ -132,12 +136,25 @@ static uint64_t size_of(const struct search_document *document)
            document->occurrence_count * sizeof(struct search_occurrence) + document->key_size;
 }
 
-/* Consumes one of search_draft.terms. */
-static struct slice next_term(const uint8_t **terms)
+void search_draft_add_known(struct search_draft *draft, const struct search_term *term)
+{
+    uint8_t *end = buf_extend(&draft->terms, sizeof(uint16_t) + POINTER_SIZE);
+    put_u16(end, SEARCH_KNOWN_TERM);
+    memcpy(end + sizeof(uint16_t), &term, POINTER_SIZE);
+}
+
+/* Consumes one of search_draft.terms. Returns no bytes for a gap, and for a term that is @known. */
+static struct slice next_term(const uint8_t **terms, struct search_term **known)
 {
     const struct slice bytes = slice_of(*terms + sizeof(uint16_t), get_u16(*terms));
-    *terms = bytes.data + bytes.size;
-    return bytes;
+    *known = NULL;
+    if (bytes.size != SEARCH_KNOWN_TERM) {
+        *terms = bytes.data + bytes.size;
+        return bytes;
+    }
+    memcpy(known, bytes.data, POINTER_SIZE);
+    *terms = bytes.data + POINTER_SIZE;
+    return slice_of(bytes.data, 0);
 }
 
 static void remove_posting(struct search_index *index, struct search_occurrence *occurrence)
@@ -163,7 +180,19 @@ static void make_room(struct search_index *index, struct search_term *term)
         remove_posting(index, term->postings[i]);
         return;
     }
-    resize_postings(index, term, 2 * term->capacity);
+    /* Doubling would let one small write take much memory, when many terms are full at once. */
+    resize_postings(index, term,
+                    term->capacity + (term->capacity < POSTINGS_STEP
+                                          ? term->capacity
+                                          : POSTINGS_STEP + term->capacity / 16));
+}
+
+static struct search_term *find_or_add_term(const struct document_context *context,
+                                            struct search_index *index, struct slice bytes)
+{
+    struct search_term *term = search_term_find(index, bytes);
+    document_charge(context, term != NULL ? 1 : NEW_TERM_UNITS);
+    return term != NULL ? term : add_term(index, bytes);
 }
 
 static void link_terms(const struct document_context *context, struct search_index *index,
@@ -171,14 +200,14 @@ static void link_terms(const struct document_context *context, struct search_ind
 {
     struct search_occurrence *occurrence = search_occurrences_of(document);
     for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
-        const struct slice bytes = next_term(&terms);
+        struct search_term *term = NULL;
+        const struct slice bytes = next_term(&terms, &term);
         *occurrence = (struct search_occurrence){
             .posting = SEARCH_REPEATED,
             .offset = (uint32_t)((uint8_t *)occurrence - (uint8_t *)document)};
-        if (bytes.size == 0) continue;
-        struct search_term *term = search_term_find(index, bytes);
-        document_charge(context, term != NULL ? 1 : NEW_TERM_UNITS);
-        if (term == NULL) term = add_term(index, bytes);
+        if (bytes.size > 0) term = find_or_add_term(context, index, bytes);
+        document_charge(context, i % 8 == 7);
+        if (term == NULL) continue;
         occurrence->term = term;
         /* An earlier occurrence in this document is the term's last posting. */
         if (term->count > 0 &&
@@ -198,7 +227,7 @@ static void unlink_terms(const struct document_context *context, struct search_i
     struct search_occurrence *occurrence = search_occurrences_of(document);
     for (uint32_t i = 0; i < document->occurrence_count; i++, occurrence++) {
         struct search_term *term = occurrence->term;
-        document_charge(context, 1);
+        document_charge(context, occurrence->posting < SEARCH_UNLINKED || i % 32 == 0);
         if (occurrence->posting >= SEARCH_UNLINKED) continue;
         remove_posting(index, occurrence);
         if (term->count == 0) {
@@ -208,6 +237,40 @@ static void unlink_terms(const struct document_context *context, struct search_i
             retire(index, term, sizeof *term + term->size);
         } else if (term->count < term->capacity / 4) {
             resize_postings(index, term, term->capacity / 2);
+        }
+    }
+}
+
+static struct vector_table *vector_table_of(struct search_index *index, uint32_t number)
+{
+    const struct schema *schema = &index->schema;
+    if (index->vectors != NULL) return &index->vectors[number];
+    index->vectors = mem_alloc(schema->field_count * sizeof *index->vectors);
+    for (uint32_t i = 0; i < schema->field_count; i++)
+        index->vectors[i] = vector_table_create(schema->fields[i].vector.dimensions,
+                                                schema->fields[i].is_hnsw);
+    return &index->vectors[number];
+}
+
+/* Inserts the vectors of @document into their tables, or removes them. */
+static void change_vectors(const struct document_context *context, struct search_index *index,
+                           struct search_document *document, bool inserts)
+{
+    for (uint32_t field = 0; field < index->schema.field_count; field++) {
+        if (index->schema.fields[field].kind != SCHEMA_VECTOR) continue;
+        struct vector_table *table = vector_table_of(index, field);
+        const uint64_t begin = (uint64_t)document->data_offset + document->values[field].offset;
+        for (uint64_t at = begin; at < begin + document->values[field].size;
+             at += vector_stored_size(table->dimensions)) {
+            struct stored_vector *vector = (void *)((uint8_t *)document + at);
+            uint64_t count = 1;
+            if (inserts) {
+                vector->offset = (uint32_t)at;
+                count = vector_table_insert(table, vector);
+            } else {
+                vector_table_remove(table, vector);
+            }
+            document_charge(context, count * (1 + table->dimensions / DIMENSIONS_PER_UNIT));
         }
     }
 }
@@ -237,25 +300,35 @@ static void resize_slots(struct search_index *index, uint32_t capacity)
     index->slot_capacity = capacity;
 }
 
-struct search_entry *search_index_find(const struct search_index *index, struct slice key)
+static struct search_entry *find_entry(const struct search_index *index, struct slice key,
+                                       uint64_t *hash)
 {
-    const uint64_t hash = hash64_seeded(key.data, key.size, index->hash_seed);
-    HASHTABLE_EACH(struct search_entry, entry, &index->entries, hash, link) {
+    *hash = hash64_seeded(key.data, key.size, index->hash_seed);
+    HASHTABLE_EACH(struct search_entry, entry, &index->entries, *hash, link) {
         if (slice_equal(search_key_of(entry), key)) return entry;
     }
     return NULL;
 }
 
+const struct search_document *search_index_find(const struct search_index *index, struct slice key)
+{
+    uint64_t hash = 0;
+    const struct search_entry *entry = find_entry(index, key, &hash);
+    if (entry == NULL) return NULL;
+    return entry == index->changing ? index->replaced : index->slots[entry->slot].document;
+}
+
 struct search_entry *search_index_entry(struct search_index *index, struct slice key)
 {
-    struct search_entry *entry = search_index_find(index, key);
+    uint64_t hash = 0;
+    struct search_entry *entry = find_entry(index, key, &hash);
     if (entry != NULL) return entry;
-    const uint64_t hash = hash64_seeded(key.data, key.size, index->hash_seed);
     entry = allocate(index, sizeof *entry + key.size);
     *entry = (struct search_entry){.slot = index->slot_count, .key_size = (uint32_t)key.size};
     memcpy(entry->key, key.data, key.size);
     hashtable_insert(&index->entries, &entry->link, hash);
-    if (index->slot_count == index->slot_capacity) resize_slots(index, 2 * index->slot_count + 4);
+    if (index->slot_count == index->slot_capacity)
+        resize_slots(index, index->slot_count + index->slot_count / 8 + 4);
     index->slots[index->slot_count++] = (struct search_slot){.entry = entry};
     return entry;
 }
@@ -305,7 +378,7 @@ struct search_entry *search_index_take(struct search_index *index)
 
 uint64_t search_index_cost_max(const struct search_draft *draft)
 {
-    return draft->data.size + 2 * draft->terms.size +
+    return 2 * draft->data.size + 2 * draft->terms.size +
            (uint64_t)draft->head->occurrence_count * TERM_OVERHEAD_SIZE +
            search_stems_cost_max(draft->head->word_count, draft->terms.size);
 }
@@ -317,25 +390,54 @@ static uint64_t new_term_cost(const struct search_index *index, struct slice byt
                                                          : 0);
 }
 
-uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
-                           const struct search_draft *draft)
+/* What a document with @head and @data_size bytes of data takes, apart from its key and its terms. */
+static uint64_t document_cost(const struct schema *schema, const struct search_document *head,
+                              uint64_t data_size)
 {
-    /* The hashes of the terms that have been counted. One that has been displaced is counted again. */
-    const uint64_t size = RECENT_TERMS * sizeof(uint64_t);
-    uint64_t *recent = memset(arena_alloc(context->arena, size), 0, size);
-    uint64_t cost = draft->data.size;
-    const uint8_t *terms = draft->terms.data;
-    for (uint32_t i = 0; i < draft->head->occurrence_count; i++) {
-        const struct slice bytes = next_term(&terms);
-        const uint64_t hash = hash64_seeded(bytes.data, bytes.size, index->hash_seed);
-        document_charge(context, 1);
-        cost += sizeof(struct search_occurrence);
-        if (recent[hash % RECENT_TERMS] == hash) continue;
-        recent[hash % RECENT_TERMS] = hash;
-        cost += search_term_find(index, bytes) != NULL ? 2 * POINTER_SIZE
-                                                       : new_term_cost(index, bytes);
+    uint64_t cost = sizeof *head + schema->field_count * sizeof *head->values +
+                    align_up(data_size, 8) +
+                    head->occurrence_count * sizeof(struct search_occurrence);
+    for (uint32_t i = 0; i < schema->field_count; i++) {
+        const uint32_t dimensions = schema->fields[i].vector.dimensions;
+        if (schema->fields[i].kind == SCHEMA_VECTOR)
+            cost += head->values[i].size / vector_stored_size(dimensions) *
+                    vector_row_size_max(dimensions);
     }
     return cost;
+}
+
+/* True if @bytes had not been counted. */
+static bool count_term(struct search_counted counted, struct slice bytes)
+{
+    const uint64_t size = COUNTED_TERMS * sizeof(uint32_t);
+    if (counted.hashes->size == 0) memset(buf_extend(counted.hashes, size), 0, size);
+    const uint64_t hash = hash64_seeded(bytes.data, bytes.size, counted.seed);
+    uint8_t *place = counted.hashes->data + hash % COUNTED_TERMS * sizeof(uint32_t);
+    const bool is_new = get_u32(place) != hash >> 32;
+    put_u32(place, (uint32_t)(hash >> 32));
+    return is_new;
+}
+
+uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
+                           struct slice key, const struct search_draft *draft,
+                           struct search_counted counted)
+{
+    const struct search_document *old = search_index_find(index, key);
+    const uint8_t *terms = draft->terms.data;
+    uint64_t cost = document_cost(&index->schema, draft->head, draft->data.size);
+    for (uint32_t i = 0; i < draft->head->occurrence_count; i++) {
+        struct search_term *known = NULL;
+        const struct slice bytes = next_term(&terms, &known);
+        if (bytes.size == 0) continue;
+        document_charge(context, 1);
+        cost += POSTING_SIZE;
+        if (count_term(counted, bytes) && search_term_find(index, bytes) == NULL)
+            cost += new_term_cost(index, bytes);
+    }
+    if (old == NULL) return cost + ENTRY_OVERHEAD_SIZE + 2 * key.size;
+    const uint64_t freed = document_cost(&index->schema, old,
+                                         old->occurrences_offset - old->data_offset);
+    return cost > freed ? cost - freed : 0;
 }
 
 void search_draft_close(struct search_draft *draft)
@@ -349,7 +451,7 @@ void search_draft_close(struct search_draft *draft)
 void search_index_put(const struct document_context *context, struct search_index *index,
                       struct search_entry *entry, const struct search_draft *draft, bool has_failed)
 {
-    CHECK(index->replaced == NULL); /* No earlier call is paused. */
+    CHECK(index->changing == NULL); /* No earlier call is paused. */
     CHECK(index->slots[entry->slot].entry == entry);
     if (has_failed) CHECK(draft == NULL);
 
@@ -362,6 +464,7 @@ void search_index_put(const struct document_context *context, struct search_inde
     if (replaced != NULL || document != NULL)
         search_history_add(&index->history, change, replaced != NULL ? size_of(replaced) : 0);
     index->replaced = replaced;
+    index->changing = entry;
     index->slots[entry->slot].document = document;
     index->failure_count += (uint64_t)has_failed - (uint64_t)entry->has_failed;
     entry->has_failed = has_failed;
@@ -370,6 +473,7 @@ void search_index_put(const struct document_context *context, struct search_inde
         index->document_count++;
         index->word_count += document->word_count;
         link_terms(context, index, document, draft->terms.data);
+        change_vectors(context, index, document, true);
     }
     if (replaced != NULL) {
         CHECK(index->document_count > 0);
@@ -377,9 +481,11 @@ void search_index_put(const struct document_context *context, struct search_inde
         index->document_count--;
         index->word_count -= replaced->word_count;
         unlink_terms(context, index, replaced);
+        change_vectors(context, index, replaced, false);
         discount(index, size_of(replaced));
         index->replaced = NULL;
     }
+    index->changing = NULL;
     if (document != NULL || has_failed || entry->is_queued) return;
     remove_entry(index, entry);
     retire(index, entry, sizeof *entry + entry->key_size);
@@ -387,13 +493,18 @@ void search_index_put(const struct document_context *context, struct search_inde
 
 uint64_t search_index_size(const struct search_index *index)
 {
-    return index->size + index->slot_capacity * sizeof *index->slots +
-           index->entries.used * POINTER_SIZE + search_stems_size(&index->stems) +
+    uint64_t size = index->size + search_stems_size(&index->stems);
+    for (uint32_t i = 0; index->vectors != NULL && i < index->schema.field_count; i++)
+        size += vector_table_size(&index->vectors[i]);
+    return size + index->slot_capacity * sizeof *index->slots + index->entries.used * POINTER_SIZE +
            (index->terms != NULL ? keydir_used(index->terms) : 0);
 }
 
 bool search_index_free_some(struct search_index *index, uint64_t count)
 {
+    for (uint32_t i = 0; index->vectors != NULL && i < index->schema.field_count; i++) {
+        if (!vector_table_free_some(&index->vectors[i], count)) return false;
+    }
     for (; count > 0 && index->slot_count > 0; count--) {
         const struct search_slot last = index->slots[index->slot_count - 1];
         if (last.document != NULL) release(index, last.document, size_of(last.document));
@@ -415,5 +526,6 @@ bool search_index_free_some(struct search_index *index, uint64_t count)
     if (index->next_term != NULL) return false;
     search_stems_close(&index->stems);
     mem_free(index->slots);
+    mem_free(index->vectors);
     return true;
 }

@@ -15,9 +15,11 @@
 #include "storage/index/keydir.h"
 #include "node/search/search_history.h"
 #include "node/search/search_stems.h"
+#include "node/search/vector_table.h"
 
 #define SEARCH_TERM_SIZE_MAX 1024u     /* The rest of a longer term is replaced by a hash. */
 #define SEARCH_OCCURRENCES_MAX 2000000 /* Of one document. */
+#define SEARCH_KNOWN_TERM UINT16_MAX
 #define SEARCH_REPEATED UINT32_MAX
 #define SEARCH_UNLINKED                                                                            \
     (UINT32_MAX - 1) /* It was a posting of a document that has been replaced. */
@@ -35,6 +37,7 @@ struct search_term {
     struct search_occurrence **postings; /* The first occurrence in each document, in no order. */
     struct search_occurrence *only;      /* The array of postings while its capacity is 1. */
     uint32_t count, capacity;
+    uint32_t number; /* In a checkpoint (checkpoint_format.h). */
     uint16_t size;
     uint8_t bytes[]; /* See search_term_begin(). */
 };
@@ -42,8 +45,9 @@ struct search_term {
 /* What a document has of one field. */
 struct search_value {
     uint64_t expiry_ms;    /* Of a hash field. */
+    uint64_t source_hash;  /* Of what it was extracted from. */
     uint32_t first, count; /* Its occurrences. */
-    /* Its data: the vector, the first number, or the text by which it sorts. */
+    /* Its data: each struct stored_vector, the first number, or the text by which it sorts. */
     uint32_t offset;
     uint32_t size : 29;
     uint32_t has_stop_words : 1; /* A u32 size and a list (stop_words.h) follow its data. */
@@ -85,7 +89,14 @@ struct search_draft {
     struct search_document *head; /* With its values, whose offsets are into `data`. */
     struct buf head_room;
     struct buf data;
-    struct buf terms; /* For each occurrence: u16 size, which is 0 for a gap, and the term. */
+    /* For each occurrence: u16 size, which is 0 for a gap, and the term; or SEARCH_KNOWN_TERM and a pointer. */
+    struct buf terms;
+};
+
+/* The new terms that search_index_cost() has counted with the same seed. One that is displaced is counted again. */
+struct search_counted {
+    struct buf *hashes;
+    uint64_t seed;
 };
 
 /* Zero-initialized, apart from the first two fields. */
@@ -98,8 +109,10 @@ struct search_index {
     struct keydir *terms; /* The values are pointers to the terms. NULL: there never was one. */
     struct search_stems stems;
     struct search_entry *queue_head, *queue_tail;
-    uint64_t queued_count, taken_count; /* Since the start. */
-    struct search_document *replaced;   /* While its postings are being removed. */
+    uint64_t queued_count, taken_count;  /* Since the start. */
+    struct search_document *replaced;    /* While its postings are being removed. */
+    const struct search_entry *changing; /* Its new document may be incomplete. */
+    struct vector_table *vectors;        /* One for each field; NULL: there never was a vector. */
     uint64_t document_count, failure_count, word_count, posting_count;
     uint64_t size; /* Without the dictionary, the tables and the history. */
     struct search_history history;
@@ -173,8 +186,8 @@ static inline struct slice search_stop_words_of(const struct search_document *do
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* NULL if @key has no entry. */
-struct search_entry *search_index_find(const struct search_index *index, struct slice key);
+/* Returns the last complete document of @key, or NULL. */
+const struct search_document *search_index_find(const struct search_index *index, struct slice key);
 /* Returns the entry of @key. If it is new, it must be queued. */
 struct search_entry *search_index_entry(struct search_index *index, struct slice key);
 void search_index_queue_entry(struct search_index *index, struct search_entry *entry);
@@ -182,10 +195,13 @@ void search_index_queue_entry(struct search_index *index, struct search_entry *e
 void search_index_queue(struct search_index *index, struct slice key);
 /* Takes the oldest entry off the queue; NULL: it is empty. Call search_index_put() for it, or queue it again. */
 struct search_entry *search_index_take(struct search_index *index);
-/* Upper bounds on the memory that @draft takes: in any index, and in @index. */
+/* Upper bounds on the memory that @draft adds: to any index, and to @index as the document of @key. */
 uint64_t search_index_cost_max(const struct search_draft *draft);
 uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
-                           const struct search_draft *draft);
+                           struct slice key, const struct search_draft *draft,
+                           struct search_counted counted);
+/* Adds an occurrence of a @term that stays in the index until search_index_put(), or a gap for NULL. */
+void search_draft_add_known(struct search_draft *draft, const struct search_term *term);
 void search_draft_close(struct search_draft *draft);
 /* Replaces the document of @entry. Without @draft, it has none, and is removed unless it is queued or @has_failed.
  * The history takes over all memory that leaves the index. */

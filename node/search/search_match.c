@@ -7,6 +7,7 @@
 #include "node/search/search_match_inner.h"
 #include "node/search/stop_words.h"
 #include "node/search/words.h"
+#include "node/search/search_nearest.h"
 
 #define STEPS_PER_DOCUMENT 24u
 #define PREFETCH_DISTANCE UINT64_C(8)
@@ -79,9 +80,8 @@ static void collect_keys(const struct collector *collector, const struct search_
     const struct search_index *index = collector->match->index;
     for (uint32_t i = 0; i < node->term_count; i++) {
         task_work(collector->match->eval, 1 + node->terms[i].size / KIB);
-        const struct search_entry *entry = search_index_find(index, node->terms[i]);
-        if (entry != NULL && index->slots[entry->slot].document != NULL)
-            collect_document(collector, index->slots[entry->slot].document);
+        const struct search_document *document = search_index_find(index, node->terms[i]);
+        if (document != NULL) collect_document(collector, document);
     }
 }
 
@@ -167,21 +167,19 @@ void search_match_find_candidates(struct search_match *match)
     const uint64_t estimate = match->steps[match->query->node_count - 1].estimate;
     const uint32_t first_later = search_history_seek(&index->history, match->revision);
     const bool needs_all = estimate > 0 && estimate >= index->slot_count;
+    struct collector collector = {.match = match, .documents = task_buf(match->eval)};
+    const bool is_scanned = search_nearest_collect(match, estimate, collector.documents);
     /* A copy of the slots only lets the indexer continue. */
-    if (needs_all && first_later == index->history.count &&
+    if (!is_scanned && needs_all && first_later == index->history.count &&
         (match->revision == UINT64_MAX ||
          !memory_is_available(match->eval->shard, sizeof(void *) * 2 * index->slot_count))) {
         match->candidate_count = index->slot_count;
         return;
     }
 
-    struct collector collector = {.match = match, .documents = task_buf(match->eval)};
     (void)buf_reserve(collector.documents, sizeof(void *));
-    if (needs_all) {
-        collect_all(&collector);
-    } else if (estimate > 0) {
-        collect_sources(&collector);
-    }
+    if (!is_scanned && needs_all) collect_all(&collector);
+    if (!is_scanned && !needs_all && estimate > 0) collect_sources(&collector);
     collect_replaced(&collector, first_later);
     match->candidates = (void *)collector.documents->data;
     match->candidate_count = collector.documents->size / sizeof(void *);
@@ -200,12 +198,16 @@ double search_match_distance(struct search_match *match, const struct search_doc
 {
     const struct vector_format *format = &match->index->schema.fields[field].vector;
     if (!search_has_value(match->eval, document, field)) return NAN;
-    const uint8_t *data = search_data_of(document, field).data;
-    /* The next document probably has its vector at the same offset. */
-    const uintptr_t next = (uintptr_t)candidate_at(match, match->next) +
-                           (uintptr_t)(data - (const uint8_t *)document);
-    charge(match, format->dimensions / 8);
-    return vector_distance(format, vector, (const void *)data, next);
+    const struct slice data = search_data_of(document, field);
+    double least = NAN;
+    for (uint64_t at = 0; at < data.size; at += vector_stored_size(format->dimensions)) {
+        const struct stored_vector *stored = (const void *)(data.data + at);
+        /* The next document probably has its vector at the same offset. */
+        const uintptr_t next = (uintptr_t)candidate_at(match, match->next) + stored->offset;
+        charge(match, format->dimensions / 8);
+        least = fmin(least, vector_distance(format, vector, stored->elements, next));
+    }
+    return least;
 }
 
 static bool has_key(struct search_match *match, const struct search_document *document,

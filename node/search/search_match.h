@@ -20,6 +20,9 @@ struct search_match {
     struct search_step *steps;       /* One for each node of the filter. */
     struct search_outcome *outcomes; /* Likewise, for the document under test. */
     struct buf *scratch;
+    /* Set by the caller of search_match_find_candidates(): false if the search will skip @document. */
+    bool (*is_visible)(const void *owner, const struct search_document *document);
+    const void *owner;
     double average_length; /* 0: scores are not wanted. */
     /* The candidates; NULL: those in the slots of the index. */
     const struct search_document **candidates;
@@ -55,7 +58,7 @@ void search_match_find_candidates(struct search_match *match);
 const struct search_document *search_match_next(struct search_match *match);
 /* True if that @document passes the filter. Ignores whether its key has expired. */
 bool search_match_test(struct search_match *match, const struct search_document *document);
-/* The distance from @vector of the document returned last, or NaN if it has no vector in @field. */
+/* The least distance from @vector of the document returned last, or NaN if it has no vector in @field. */
 double search_match_distance(struct search_match *match, const struct search_document *document,
                              uint32_t field, const float *vector);
 

@@ -269,6 +269,7 @@ static COLD void advance_stop(struct core *core)
     /* Another core is stopped only after core 0 has drained the clients. */
     const bool is_drained = shard->id != 0 && !core->is_leaving;
     if (core->stage == CORE_DRAINING && !core_state_of(core)->is_held && !awaits_clients(core) &&
+        !indexer_delays_stop(core) &&
         (core->now_ms >= core_state_of(core)->stage_ms || core->sessions->count == 0 ||
          is_drained)) {
         const uint64_t drain_ms = others && !is_drained ? core->config->drain_ms : 0;
@@ -395,6 +396,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     blocking_tick(core);
     scripts_tick(core);
     eviction_tick(core->shard);
+    indexer_tick(core);
     cluster_version_tick(core->shard);
     peering_record_version(core);
     core_access_tick(core);

@@ -218,7 +218,7 @@ static void end_slice(struct shard *shard, const struct prewrite *record, uint32
     add_rolled(shard, effect, first_ordinal);
     shard->roll_forward.batch = shard->batches.open->number;
     if (effect.kind == EFFECT_PUT) return;
-    memory_release(shard, prewrite_name(record), UINT64_MAX);
+    memory_reserve_for_search(shard, memory_release(shard, prewrite_name(record), UINT64_MAX));
     gc_change_task(shard, record->database, EFFECT_PUT, ELEMENT_GARBAGE, &record->id,
                    (struct slice){0});
     shard->roll_forward.count++;

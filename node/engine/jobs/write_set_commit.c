@@ -289,6 +289,7 @@ void write_set_commit(struct write_set *write_set)
         check_growth(write_set->job, &write_set->growth);
         if (!eval_fits_disk(write_set->job, write_set->effects.size)) task_abort(write_set->job);
         write_set_apply(write_set->job->shard, write_set->effects);
+        memory_reserve_for_search(write_set->job->shard, write_set->growth.search_size);
     }
     write_set->job->batch = write_set->job->shard->batches.open->number;
     write_set->job->wrote = write_set->whole.wrote;

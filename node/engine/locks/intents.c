@@ -248,7 +248,9 @@ void intents_resolve(struct shard *shard, const struct intent_id *id, const stru
     change_all(shard, id, intent,
                (struct effect){.kind = EFFECT_DELETE, .expiry_ms = has_changes ? decided_ms : 0}, 0,
                0);
-    memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE), UINT64_MAX);
+    const uint64_t promised_size = memory_release(shard, slice_of(id->bytes, INTENT_ID_SIZE),
+                                                  UINT64_MAX);
+    if (commits) memory_reserve_for_search(shard, promised_size);
     if (commits && intent->prewrite.size > 0) {
         CHECK(shard->jobs.roll_forward == NULL); /* A shard has only one commit record. */
         shard_put_own(shard, prewrite_key(), prewrite_encode(&intent->prewrite, bytes));

@@ -350,6 +350,19 @@ bool ceiling_is_settling(const struct ceiling *ceiling)
     return largest_other_lag(ceiling, SHARDS_MAX) != 0;
 }
 
+bool ceiling_is_settled(const struct core *core)
+{
+    return ceiling_of(core) == NULL || !ceiling_is_settling(ceiling_of(core));
+}
+
+uint64_t ceiling_other_size(const struct shard *shard)
+{
+    const struct ceiling *ceiling = ceiling_of(shard->core);
+    const uint64_t with_promises = shard->config->other_index_size;
+    if (ceiling == NULL || with_promises == 0) return with_promises;
+    return smaller(with_promises, ceiling_total_size(ceiling) - ceiling->sizes[shard->id]);
+}
+
 uint8_t ceiling_choose_victim(const struct ceiling *ceiling, uint64_t candidates)
 {
     uint8_t victim = 0;

@@ -90,6 +90,10 @@ uint64_t ceiling_total_size(const struct ceiling *ceiling);
 bool ceiling_is_exceeded(const struct core *core);
 /* True if a replica is loading or catching up, and may therefore still free memory. */
 bool ceiling_is_settling(const struct ceiling *ceiling);
+/* The opposite, also for a host that sets no limit. */
+bool ceiling_is_settled(const struct core *core);
+/* What the indexes of the other replicas of this node take, without what they have promised. */
+uint64_t ceiling_other_size(const struct shard *shard);
 /* Of the running replicas in the bit mask @candidates, the largest one that does not vote, or else the largest one.
  * 0: none. */
 uint8_t ceiling_choose_victim(const struct ceiling *ceiling, uint64_t candidates);

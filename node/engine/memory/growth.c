@@ -114,6 +114,7 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
     }
     growth->data_size += size;
     growth->index_size += index_size_of(effect->key, &after) - index_size_of(effect->key, &before);
+    if (shard->memory.estimate_search != NULL) shard->memory.estimate_search(shard, effect, growth);
 }
 
 static bool fits_memory(const struct shard *shard, const struct growth *growth)
@@ -139,6 +140,7 @@ const char *growth_rejection(struct shard *shard, const struct growth *growth)
 const char *growth_settle(struct shard *shard)
 {
     const char *rejection = growth_rejection(shard, &shard->growth);
+    if (rejection == NULL) memory_reserve_for_search(shard, shard->growth.search_size);
     shard->growth = (struct growth){0};
     return rejection;
 }

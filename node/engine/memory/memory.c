@@ -9,11 +9,11 @@
 #include "node/server/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/tail.h"
+#include "storage/store_changes.h"
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
 #define VALUE_CACHE_SIZE (256u * MIB)
-#define SEARCH_GROWTH_FACTOR 32u
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
@@ -80,7 +80,8 @@ uint64_t memory_other_size(const struct shard *shard)
 
 uint64_t memory_index_size(const struct shard *shard)
 {
-    return memory_own_size(shard) + shard->memory.promised_size + memory_other_size(shard);
+    return memory_own_size(shard) + shard->memory.promised_size +
+           shard->memory.search_rebuild_size + memory_other_size(shard);
 }
 
 uint64_t memory_keys_limit(const struct shard *shard)
@@ -108,7 +109,8 @@ bool memory_is_full(const struct shard *shard)
 bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size)
 {
     const struct memory *memory = &shard->memory;
-    const uint64_t used = memory_index_size(shard) + memory->inherited_size;
+    const uint64_t used = memory_index_size(shard) + memory->inherited_size +
+                          memory->search_reserved_size;
     const uint64_t limit = memory_index_limit(shard);
     const uint64_t max = memory->index_size_max;
     if (size > 0 && store_memory(shard->store)->used_size + size > memory->own_size_max)
@@ -139,7 +141,7 @@ void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is
     shard->measures_growth |= store_memory(shard->store)->allocated_size >= memory->watch_size;
 }
 
-void memory_release(struct shard *shard, struct slice id, uint64_t size)
+uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size)
 {
     struct memory *memory = &shard->memory;
     struct promise *promises = (void *)memory->promises.data;
@@ -153,11 +155,40 @@ void memory_release(struct shard *shard, struct slice id, uint64_t size)
         CHECK(*total >= size);
         *total -= size;
         promises[i].size -= size;
-        if (promises[i].size > 0) return;
+        if (promises[i].size > 0) return size;
         promises[i] = promises[count - 1];
         memory->promises.size -= sizeof *promises;
-        return;
+        return size;
     }
+    return 0;
+}
+
+void memory_reserve_for_search(struct shard *shard, uint64_t size)
+{
+    if (size == 0 || shard->memory.estimate_search == NULL) return;
+    shard->memory.search_reserved_size += size;
+    store_changes(shard->store)->is_due = true;
+}
+
+uint64_t memory_search_window(const struct shard *shard)
+{
+    const uint64_t limit = memory_index_limit(shard);
+    const uint64_t used = memory_index_size(shard);
+    return ((limit > used ? limit - used : 0) + limit / 64) / 4 /
+           (shard->config->other_shard_count + 1);
+}
+
+uint64_t memory_search_limit(const struct shard *shard)
+{
+    const uint64_t size = config_usable_memory(shard->config);
+    return config_index_limit(size) + size / 64 * 5;
+}
+
+uint64_t memory_search_room(const struct shard *shard)
+{
+    const uint64_t limit = memory_search_limit(shard);
+    const uint64_t used = memory_own_size(shard) + ceiling_other_size(shard);
+    return limit > used ? limit - used : 0;
 }
 
 void memory_forget_promises(struct memory *memory)
@@ -171,12 +202,12 @@ bool memory_throttles_writes(const struct shard *shard)
     const struct batches *batches = &shard->batches;
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     const uint64_t max = shard->memory.index_size_max;
-    /* The size of a search index is known only once it has followed the writes. */
-    if (shard->memory.is_indexing && memory_index_size(shard) > memory_index_limit(shard) / 8 * 7)
+    if (shard->memory.is_search_stalled ||
+        (shard->memory.search_reserved_size > 0 &&
+         shard->memory.search_reserved_size > memory_search_window(shard)))
         return true;
-    /* A key takes at most twice as much in the index as in the log, and text far more in a search index. */
-    const uint64_t size = (shard->memory.has_search_indexes ? SEARCH_GROWTH_FACTOR : 2) *
-                          (batches->in_flight_size + batches_open_size(batches));
+    /* A key takes at most twice as much in the index as in the log. */
+    const uint64_t size = 2 * (batches->in_flight_size + batches_open_size(batches));
     return size > shard->memory.reserve_size / 8 && batches->node_count > 0 &&
            memory_index_size(shard) + size > max;
 }

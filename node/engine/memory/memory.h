@@ -17,6 +17,8 @@
     "OOM the command needs more memory than memory-limit leaves: nothing was changed; retry "      \
     "later, or split it into smaller commands"
 
+struct effect;
+struct growth;
 struct shard;
 
 /* How much of the index a writer may fill, from the least to the most. */
@@ -51,8 +53,12 @@ struct memory {
     struct buf promises;
     uint64_t promised_size, inherited_size;
     bool is_paused; /* The replica applies no entries (ceiling.h). */
-    bool has_search_indexes;
-    bool is_indexing; /* The search indexes have yet to follow applied writes. */
+    /* Adds to @growth what @effect may take in the search indexes. NULL: there are none. */
+    void (*estimate_search)(struct shard *shard, const struct effect *effect,
+                            struct growth *growth);
+    uint64_t search_reserved_size; /* For accepted writes that they have yet to follow. */
+    uint64_t search_rebuild_size;  /* What those that are being rebuilt have yet to take. */
+    bool is_search_stalled;        /* One of them waits for eviction. */
     bool is_defragmenting;
     struct store_defrag defrag;
     uint64_t defrag_ms;    /* No pass starts before this time. */
@@ -81,8 +87,16 @@ bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size
 /* Holds @size admitted bytes for the transaction or prewrite @id until memory_release(). @is_inherited: an earlier
  * leader has admitted it, and @size is an upper bound. */
 void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is_inherited);
-/* Releases @size bytes of that promise, or all of it with UINT64_MAX. There may be none. */
-void memory_release(struct shard *shard, struct slice id, uint64_t size);
+/* Releases @size bytes of that promise, or all of it with UINT64_MAX. Returns how many there were. */
+uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size);
+/* Holds @size admitted bytes until the search indexes have followed the open batch. */
+void memory_reserve_for_search(struct shard *shard, uint64_t size);
+/* Writes wait while more than this is reserved, so that high estimates do not reject them. */
+uint64_t memory_search_window(const struct shard *shard);
+/* The most that keys and search indexes may take on this node. Its margin absorbs the errors of estimates. */
+uint64_t memory_search_limit(const struct shard *shard);
+/* What is left of that. */
+uint64_t memory_search_room(const struct shard *shard);
 /* Call when leadership ends. */
 void memory_forget_promises(struct memory *memory);
 /* True if writes must wait: those in flight could fill the rest of the index, or hints pile up. */

@@ -259,7 +259,7 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (shard->was_ready)
         shard->measures_growth = store_memory(shard->store)->allocated_size >=
                                      shard->memory.watch_size ||
-                                 shard->eviction.full != 0;
+                                 shard->eviction.full != 0 || shard->memory.estimate_search != NULL;
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);

@@ -137,6 +137,18 @@ static struct item localize(const struct eval *eval, struct effect *effect)
     return before;
 }
 
+/* The reservation delays the next request until this one is indexed, so that check_memory() sees its true size. */
+static void reserve_for_search(struct shard *shard, const struct effect *effect)
+{
+    struct growth growth = {0};
+    const uint64_t window = memory_search_window(shard);
+    if (shard->memory.estimate_search == NULL || shard->memory.search_reserved_size > window)
+        return;
+    shard->memory.estimate_search(shard, effect, &growth);
+    memory_reserve_for_search(shard,
+                              growth.search_size <= window ? growth.search_size : window + 1);
+}
+
 /* Bypasses order.h and gc.h: no command reads the key before it is applied, and the source sends its GC tasks. */
 static void import_effect(struct eval *eval, struct effect effect)
 {
@@ -144,6 +156,7 @@ static void import_effect(struct eval *eval, struct effect effect)
     const struct item before = localize(eval, &effect);
     if (before.exists || effect.kind == EFFECT_PUT) batches_add(&eval->shard->batches, &effect);
     if (space_has_elements(effect.space)) return;
+    reserve_for_search(eval->shard, &effect);
     if (pin_ms != 0) {
         pins_put(eval, effect.key, pin_ms);
     } else if (before.expiry_ms != 0) {
@@ -186,6 +199,7 @@ static enum migration_reason import_large(struct eval *eval, struct slot_range r
         return MIGRATION_MISMATCH;
     if (!is_supported(eval, &effect)) return MIGRATION_TOO_OLD;
     (void)localize(eval, &effect); /* A put applies in any case. */
+    reserve_for_search(eval->shard, &effect);
     if (batches_open_empty(&eval->shard->batches)) {
         large->size = BATCH_BUILT_SIZE + effect.key.size + effect.value.size;
         batches_add_built(&eval->shard->batches, &effect, large);

@@ -1,0 +1,49 @@
+#include "node/search/checkpoint.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/search/indexer.h"
+#include "storage/base/check.h"
+
+bool checkpoint_has_files(struct disk *disk)
+{
+    struct buf names = {0};
+    const bool has_files = disk->list(disk->context, CHECKPOINT_FOLDER, &names) == OK &&
+                           names.size > 0 &&
+                           memmem(names.data, names.size, CHECKPOINT_SUFFIX,
+                                  sizeof CHECKPOINT_SUFFIX - 1) != NULL;
+    buf_close(&names);
+    return has_files;
+}
+
+void checkpoint_file_open(struct checkpoint_file *file, const struct indexer_index *index)
+{
+    *file = (struct checkpoint_file){.stream.checksum = checkpoint_first_checksum(index->id)};
+    (void)snprintf(file->name, sizeof file->name,
+                   CHECKPOINT_FOLDER "/%016" PRIx64 CHECKPOINT_SUFFIX, index->id);
+}
+
+static void note_done(struct disk_op *op)
+{
+    ((struct checkpoint_file *)op->owner)->is_busy = false;
+}
+
+void checkpoint_file_submit(struct checkpoint_file *file, struct disk *disk, struct disk_op op)
+{
+    CHECK(!file->is_busy);
+    op.lane = op.kind == DISK_READ ? DISK_LANE_READ : DISK_LANE_BULK;
+    op.name = file->name;
+    op.done = note_done;
+    op.owner = file;
+    file->op = op;
+    file->is_busy = true;
+    disk->submit(disk->context, &file->op);
+}
+
+void checkpoint_file_close(struct checkpoint_file *file, struct disk *disk)
+{
+    if (file->is_busy) disk->wait(disk->context, &file->op);
+    buf_close(&file->chunk);
+    buf_close(&file->stream.terms);
+}

@@ -1,0 +1,169 @@
+#include "node/search/checkpoint_format.h"
+
+#include <stddef.h>
+#include <utf8proc.h>
+
+#include "node/server/config/version.h"
+#include "storage/base/hash.h"
+
+#define VERSION                                                                                    \
+    1u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
+#define CHECKSUM_SIZE 8u
+
+/* ---- chunks ---------------------------------------------------------------------------------- */
+
+uint64_t checkpoint_first_checksum(uint64_t index_id)
+{
+    const uint64_t parts[] = {VERSION, sizeof(struct search_document), sizeof(struct search_value),
+                              hash64(version_commit, strlen(version_commit)),
+                              hash64(utf8proc_version(), strlen(utf8proc_version()))};
+    return hash64_seeded(parts, sizeof parts, index_id);
+}
+
+static uint64_t add_chunk(struct checkpoint_stream *stream, struct slice chunk)
+{
+    stream->checksum = hash64_seeded(chunk.data + CHECKSUM_SIZE, chunk.size - CHECKSUM_SIZE,
+                                     stream->checksum);
+    return stream->checksum;
+}
+
+void checkpoint_seal(struct checkpoint_stream *stream, struct buf *chunk)
+{
+    put_u32(chunk->data + CHECKSUM_SIZE, (uint32_t)(chunk->size - CHECKPOINT_HEADER_SIZE));
+    put_u64(chunk->data, add_chunk(stream, buf_slice(chunk)));
+}
+
+bool checkpoint_verify(struct checkpoint_stream *stream, struct slice chunk)
+{
+    return chunk.size >= CHECKPOINT_HEADER_SIZE && add_chunk(stream, chunk) == get_u64(chunk.data);
+}
+
+/* ---- terms ----------------------------------------------------------------------------------- */
+
+/* NULL if no term has that @number. */
+static struct search_term *term_at(const struct checkpoint_stream *stream, uint32_t number)
+{
+    if (number == 0 || number > stream->terms.size / sizeof(void *)) return NULL;
+    return ((struct search_term *const *)(const void *)stream->terms.data)[number - 1];
+}
+
+/* The term may have its number from an earlier checkpoint. */
+static bool is_numbered(const struct checkpoint_stream *stream, const struct search_term *term)
+{
+    return term_at(stream, term->number) == term;
+}
+
+void checkpoint_number_terms(struct checkpoint_stream *stream,
+                             const struct search_document *document)
+{
+    const struct search_occurrence *occurrences = search_occurrences_of(document);
+    for (uint32_t i = 0; i < document->occurrence_count; i++) {
+        struct search_term *term = occurrences[i].term;
+        if (term == NULL || is_numbered(stream, term)) continue;
+        buf_append(&stream->terms, &term, sizeof(void *));
+        term->number = (uint32_t)(stream->terms.size / sizeof(void *));
+    }
+}
+
+/* ---- documents ------------------------------------------------------------------------------- */
+
+void checkpoint_encode(struct checkpoint_stream *stream, const struct search_document *document,
+                       struct buf *out)
+{
+    const struct search_occurrence *occurrences = search_occurrences_of(document);
+    const uint64_t begin = out->size;
+    if (document->occurrences_offset + document->occurrence_count * sizeof(uint32_t) >
+        CHECKPOINT_DOCUMENT_SIZE_MAX)
+        return;
+    buf_sized(out, search_document_key(document));
+    buf_sized(out, slice_of(document, document->occurrences_offset));
+    memset(out->data + out->size - document->occurrences_offset +
+               offsetof(struct search_document, entry),
+           0, sizeof(void *));
+
+    for (uint32_t i = 0;
+         i < document->occurrence_count && out->size - begin <= CHECKPOINT_DOCUMENT_SIZE_MAX; i++) {
+        const struct search_term *term = occurrences[i].term;
+        if (term == NULL || is_numbered(stream, term)) {
+            buf_u32(out, term != NULL ? term->number : 0);
+        } else {
+            buf_u32(out, CHECKPOINT_NEW_TERM + term->size);
+            buf_append(out, term->bytes, term->size);
+        }
+    }
+    if (out->size - begin > CHECKPOINT_DOCUMENT_SIZE_MAX) {
+        out->size = begin;
+    } else {
+        checkpoint_number_terms(stream, document);
+    }
+}
+
+/* Queries read the data of a value without bounds checks. @end is where that of the previous one ends. */
+static bool has_valid_data(const struct schema_field *field, const struct search_value *value,
+                           struct slice data, uint64_t *end)
+{
+    if (value->offset < *end || value->offset % 8 != 0) return false;
+    *end = (uint64_t)value->offset + value->size;
+    if (value->has_stop_words) {
+        if (*end + sizeof(uint32_t) > data.size) return false;
+        *end += sizeof(uint32_t) + get_u32(data.data + *end);
+    }
+    if (*end > data.size) return false;
+    if (field->kind == SCHEMA_VECTOR)
+        return value->size % vector_stored_size(field->vector.dimensions) == 0;
+    return field->kind != SCHEMA_NUMERIC || value->size == sizeof(double);
+}
+
+static bool decode_occurrence(const struct checkpoint_stream *stream, const struct schema *schema,
+                              uint32_t field, struct reader *reader, struct search_draft *draft)
+{
+    const uint32_t number = reader_u32(reader);
+    if (number < CHECKPOINT_NEW_TERM) {
+        struct search_term *term = term_at(stream, number);
+        search_draft_add_known(draft, term);
+        return !reader->bad && (term != NULL ? term->bytes[0] == field + 1 : number == 0);
+    }
+    const uint32_t size = number - CHECKPOINT_NEW_TERM;
+    const bool is_number = schema->fields[field].kind == SCHEMA_NUMERIC ||
+                           schema->fields[field].kind == SCHEMA_GEO;
+    if (size == 0 || size > SEARCH_TERM_SIZE_MAX + sizeof(uint64_t) ||
+        (is_number && size != 1 + sizeof(double)))
+        return false;
+    const struct slice bytes = reader_bytes(reader, size);
+    if (reader->bad || bytes.data[0] != field + 1) return false;
+    buf_u16(&draft->terms, (uint16_t)size);
+    buf_append(&draft->terms, bytes.data, size);
+    return true;
+}
+
+bool checkpoint_decode(const struct checkpoint_stream *stream, const struct schema *schema,
+                       struct reader *reader, struct slice *key, struct search_draft *draft)
+{
+    const uint64_t head_size = sizeof *draft->head +
+                               schema->field_count * sizeof(struct search_value);
+    *key = reader_sized(reader);
+    const struct slice bytes = reader_sized(reader);
+    if (reader->bad || bytes.size < head_size || key->size == 0 || key->size > KEY_SIZE_MAX ||
+        !schema_covers(schema, *key))
+        return false;
+    draft->head = memcpy(buf_reserve(&draft->head_room, head_size), bytes.data, head_size);
+    draft->data.size = draft->terms.size = 0;
+    buf_append(&draft->data, bytes.data + head_size, bytes.size - head_size);
+
+    uint64_t count = 0;
+    uint64_t end = 0;
+    for (uint32_t field = 0; field < schema->field_count; field++) {
+        struct search_value *value = &draft->head->values[field];
+        if (!value->is_present) {
+            *value = (struct search_value){0};
+            continue;
+        }
+        if (value->first != count ||
+            !has_valid_data(&schema->fields[field], value, buf_slice(&draft->data), &end))
+            return false;
+        for (uint32_t i = 0; i < value->count; i++, count++) {
+            if (!decode_occurrence(stream, schema, field, reader, draft)) return false;
+        }
+    }
+    return count == draft->head->occurrence_count;
+}

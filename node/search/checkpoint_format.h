@@ -1,0 +1,43 @@
+/* checkpoint_format.h - the contents of an index checkpoint (checkpoint.h): a series of documents, in chunks.
+ *
+ *   chunk        u64 checksum of the rest, seeded with that of the previous chunk   u32 size   documents
+ *   document     sized key   the head, values and data as in memory, sized   an occurrence...
+ *   occurrence   u32: 0 for a gap, the number of a term from 1 on, or CHECKPOINT_NEW_TERM + its size, and its bytes
+ *
+ * New terms get their numbers at the end of their document. Every prefix of the chunks is valid. The layout follows
+ * that in memory, so the first checksum is seeded with the build, and no other build accepts the file. */
+#ifndef KV_SEARCH_CHECKPOINT_FORMAT_H
+#define KV_SEARCH_CHECKPOINT_FORMAT_H
+
+#include "node/search/search_index.h"
+
+#define CHECKPOINT_HEADER_SIZE 12u
+#define CHECKPOINT_NEW_TERM 0x80000000u
+#define CHECKPOINT_DOCUMENT_SIZE_MAX (2u * 1024u * 1024u)
+
+/* Zero-initialized, apart from the checksum. */
+struct checkpoint_stream {
+    uint64_t checksum; /* Of the last chunk. */
+    struct buf terms;  /* Pointers, by number. */
+};
+
+uint64_t checkpoint_first_checksum(uint64_t index_id);
+/* Fills in the header, with which @chunk begins. */
+void checkpoint_seal(struct checkpoint_stream *stream, struct buf *chunk);
+static inline uint32_t checkpoint_chunk_size(const uint8_t header[CHECKPOINT_HEADER_SIZE])
+{
+    return get_u32(header + 8);
+}
+bool checkpoint_verify(struct checkpoint_stream *stream, struct slice chunk);
+
+/* Appends @document, unless it is too large to be encoded without a pause. */
+void checkpoint_encode(struct checkpoint_stream *stream, const struct search_document *document,
+                       struct buf *out);
+/* Consumes one document. False if it is malformed. No numbered term may have left the index. */
+bool checkpoint_decode(const struct checkpoint_stream *stream, const struct schema *schema,
+                       struct reader *reader, struct slice *key, struct search_draft *draft);
+/* Call with the @document that a decoded draft has become. */
+void checkpoint_number_terms(struct checkpoint_stream *stream,
+                             const struct search_document *document);
+
+#endif

@@ -1,0 +1,254 @@
+#include "node/search/search_nearest.h"
+
+#include <math.h>
+
+#include "node/engine/cluster_options.h"
+
+#define FILTER_SHARE 8u /* Testing a document costs as much as scanning so many rows. */
+#define CANDIDATES_PER_NEIGHBOR 40u
+#define EF_RUNTIME_DEFAULT 10u
+#define BYTES_PER_UNIT 4096u
+#define PREFETCH_ROWS 6u
+
+struct scan {
+    struct search_match *match;
+    uint32_t field;
+    const struct vector_format *format;
+    const struct vector_table *table;
+    const float *vector;
+    struct quantized *quantized;
+    double limit; /* No result is farther. */
+    /* The least distances of results so far, as a max-heap that begins with infinities. A range has none. */
+    double *heap;
+    uint64_t heap_count;
+    uint64_t tested_count, passed_count;
+    uint64_t *seen; /* A bit for each slot; NULL: no document with several vectors has been met. */
+    struct buf *documents;
+};
+
+static void *allocate_zeros(const struct scan *scan, uint64_t size)
+{
+    return memset(task_alloc(scan->match->eval, size), 0, size);
+}
+
+/* ---- documents ------------------------------------------------------------------------------- */
+
+static void replace_farthest(struct scan *scan, double distance)
+{
+    double *heap = scan->heap;
+    uint64_t at = 0;
+    for (uint64_t child = 1; child < scan->heap_count; at = child, child = 2 * at + 1) {
+        child += child + 1 < scan->heap_count && heap[child + 1] > heap[child];
+        if (heap[child] <= distance) break;
+        heap[at] = heap[child];
+    }
+    heap[at] = distance;
+    scan->limit = heap[0];
+}
+
+static bool is_repeated(struct scan *scan, const struct search_document *document)
+{
+    if (document->values[scan->field].size == vector_stored_size(scan->table->dimensions))
+        return false;
+    if (scan->seen == NULL)
+        scan->seen = allocate_zeros(scan, (scan->match->index->slot_count / 64 + 1ull) *
+                                              sizeof *scan->seen);
+    const uint32_t slot = document->entry->slot;
+    const bool is_seen = (scan->seen[slot / 64] >> slot % 64 & 1) != 0;
+    scan->seen[slot / 64] |= UINT64_C(1) << slot % 64;
+    return is_seen;
+}
+
+/* Only a visible match lowers the limit. An expired one stays a candidate, because the search must note its expiry. */
+static bool is_knn_candidate(struct scan *scan, const struct search_document *document)
+{
+    struct search_match *match = scan->match;
+    task_work(match->eval, 1 + match->query->node_count / 32);
+    scan->tested_count++;
+    if (!search_match_test(match, document) || !match->is_visible(match->owner, document))
+        return moment_passed(match->eval->gone, document->expiry_ms) ||
+               search_has_expired_fields(match->eval, document);
+
+    const double distance = search_match_distance(match, document, scan->field, scan->vector);
+    if (isnan(distance)) return true; /* The vector has expired. */
+    scan->passed_count++;
+    if (distance > scan->limit) return false;
+    replace_farthest(scan, distance);
+    return true;
+}
+
+/* @next is a row that will be visited soon. */
+static void visit(struct scan *scan, uint32_t row, uint32_t next)
+{
+    if (quantize_is_beyond(scan->format, scan->quantized, vector_table_scalar(scan->table, row),
+                           scan->limit, vector_table_scalar(scan->table, next)))
+        return;
+    const struct stored_vector *vector = vector_table_at(scan->table, row);
+    const struct search_document *document = (const void *)((const uint8_t *)vector -
+                                                            vector->offset);
+    if (document->revision > scan->match->revision || is_repeated(scan, document)) return;
+    if (scan->heap == NULL || is_knn_candidate(scan, document))
+        buf_append(scan->documents, &document, sizeof(void *));
+}
+
+/* ---- scans ----------------------------------------------------------------------------------- */
+
+static uint64_t block_units(uint64_t row_size)
+{
+    return 1 + VECTOR_BLOCK_ROWS * row_size / BYTES_PER_UNIT;
+}
+
+/* Visits the @count @rows, or the first @count of the table if that is NULL. */
+static void visit_rows(struct scan *scan, const uint32_t *rows, uint32_t count)
+{
+    const uint64_t units = block_units(quantize_size(scan->table->dimensions));
+    task_expect(scan->match->eval, count / VECTOR_BLOCK_ROWS * units);
+    for (uint32_t at = 0; at < count; at++) {
+        const uint32_t next = at + PREFETCH_ROWS < count ? at + PREFETCH_ROWS : at;
+        if (at % VECTOR_BLOCK_ROWS == 0) task_work(scan->match->eval, units);
+        visit(scan, rows != NULL ? rows[at] : at, rows != NULL ? rows[next] : next);
+    }
+}
+
+/* Returns the Hamming distance of each row, and counts the rows at each distance in @histogram. */
+static const uint16_t *measure_rows(const struct scan *scan, uint32_t *histogram)
+{
+    struct eval *eval = scan->match->eval;
+    const struct vector_table *table = scan->table;
+    const uint64_t units = block_units(table->word_count * sizeof(uint64_t));
+    task_expect(eval, table->row_count / VECTOR_BLOCK_ROWS * units);
+    uint16_t *distances = task_alloc(eval, table->row_count * sizeof *distances);
+    uint64_t *code = task_alloc(eval, table->word_count * sizeof *code);
+
+    for (uint32_t row = 0, end = 0; row < table->row_count; row = end) {
+        end = table->row_count - row > VECTOR_BLOCK_ROWS ? row + VECTOR_BLOCK_ROWS
+                                                         : table->row_count;
+        task_work(eval, units);
+        if (row == 0 || row == table->outdated_count)
+            quantize_binary(scan->vector, vector_table_mean(table, row), table->dimensions, code);
+        quantize_hamming(code, table->word_count, vector_table_binary(table, row), end - row,
+                         distances + row,
+                         vector_table_binary(table, end < table->row_count ? end : row));
+        for (uint32_t at = row; at < end; at++) histogram[distances[at]]++;
+    }
+    return distances;
+}
+
+/* Visits the rows whose @distances are from @low up to @end, exclusive, and the nearest first. This is a counting sort,
+ * which overwrites that part of the @histogram. */
+static void visit_between(struct scan *scan, const uint16_t *distances, uint32_t *histogram,
+                          uint32_t low, uint32_t end)
+{
+    const uint32_t row_count = scan->table->row_count;
+    uint32_t count = 0;
+    for (uint32_t distance = low; distance < end; distance++)
+        histogram[distance] = count += histogram[distance];
+    uint32_t *rows = task_alloc(scan->match->eval, (count + 1ull) * sizeof *rows);
+    task_work(scan->match->eval, row_count / 1024);
+    for (uint32_t row = 0; row < row_count; row++) {
+        if (distances[row] - low < end - low) rows[--histogram[distances[row]]] = row;
+    }
+    visit_rows(scan, rows, count);
+}
+
+/* Continues until about @wanted of the visited rows pass the filter, and the result is complete. */
+static void scan_approximately(struct scan *scan, uint64_t wanted)
+{
+    const uint32_t row_count = scan->table->row_count;
+    uint32_t *histogram = allocate_zeros(scan,
+                                         (scan->table->dimensions + 1ull) * sizeof *histogram);
+    const uint16_t *distances = measure_rows(scan, histogram);
+    uint64_t visited_count = 0;
+    for (uint32_t low = 0, end = 0; visited_count < row_count; low = end) {
+        const uint64_t goal = wanted + visited_count * 2;
+        while (visited_count < goal && visited_count < row_count) visited_count += histogram[end++];
+        visit_between(scan, distances, histogram, low, end);
+        if (isfinite(scan->limit) &&
+            visited_count * scan->passed_count >= wanted * scan->tested_count)
+            return;
+    }
+}
+
+/* The number of rows that an approximate scan ranks exactly; 0: the scan must be exact. */
+static uint64_t approximate_count(const struct scan *scan)
+{
+    const struct vector_table *table = scan->table;
+    uint64_t width = scan->match->query->ef_runtime;
+    /* Binary codes say nothing about lengths. */
+    if (table->word_count == 0 ||
+        (scan->format->metric != VECTOR_COSINE &&
+         (table->unnormalized_count > 0 || !quantize_is_normalized(scan->quantized))))
+        return 0;
+    if (!cluster_options_is_hnsw_approximate(scan->match->eval->shard)) return 0;
+
+    if (width == 0) width = scan->match->index->schema.fields[scan->field].hnsw_ef_runtime;
+    if (width < EF_RUNTIME_DEFAULT) width = EF_RUNTIME_DEFAULT;
+    if (width < scan->heap_count) width = scan->heap_count;
+    const double count = CANDIDATES_PER_NEIGHBOR * (double)width + sqrt(table->row_count);
+    return count * 4 < table->row_count ? (uint64_t)count : 0;
+}
+
+/* ---- planning -------------------------------------------------------------------------------- */
+
+/* Returns a VECTOR_RANGE that every match must pass, or NULL. */
+static const struct search_node *find_required_range(const struct search_query *query)
+{
+    for (uint32_t end = query->node_count; end > 0;) {
+        const struct search_node *node = &query->nodes[end - 1];
+        if (node->kind == SEARCH_RADIUS) return node;
+        end = node->kind == SEARCH_AND ? end - 1 : node->first;
+    }
+    return NULL;
+}
+
+static struct scan open_scan(struct search_match *match, uint32_t field, const float *vector,
+                             struct buf *documents)
+{
+    const struct vector_table *table = &match->index->vectors[field];
+    struct quantized *quantized = task_alloc(match->eval, quantize_size(table->dimensions));
+    quantize_scalar(vector, table->dimensions, quantized);
+    return (struct scan){.match = match,
+                         .field = field,
+                         .format = &match->index->schema.fields[field].vector,
+                         .table = table,
+                         .vector = vector,
+                         .quantized = quantized,
+                         .limit = INFINITY,
+                         .documents = documents};
+}
+
+static void scan_neighbors(struct search_match *match, struct buf *documents)
+{
+    const struct search_query *query = match->query;
+    struct scan scan = open_scan(match, query->vector_field, query->vector, documents);
+    scan.heap_count = query->neighbor_count;
+    scan.heap = task_alloc(match->eval, scan.heap_count * sizeof *scan.heap);
+    for (uint64_t i = 0; i < scan.heap_count; i++) scan.heap[i] = INFINITY;
+
+    const uint64_t count = approximate_count(&scan);
+    if (count > 0) {
+        scan_approximately(&scan, count);
+    } else {
+        visit_rows(&scan, NULL, scan.table->row_count);
+    }
+}
+
+bool search_nearest_collect(struct search_match *match, uint64_t estimate, struct buf *documents)
+{
+    const struct search_query *query = match->query;
+    const struct search_index *index = match->index;
+    if (index->vectors == NULL || estimate <= index->document_count / FILTER_SHARE) return false;
+
+    const struct search_node *range = find_required_range(query);
+    if (range != NULL) {
+        struct scan scan = open_scan(match, range->field, range->vector, documents);
+        scan.limit = range->radius;
+        visit_rows(&scan, NULL, scan.table->row_count);
+        return true;
+    }
+    if (query->vector == NULL || query->neighbor_count == 0 ||
+        query->neighbor_count > index->document_count / 2)
+        return false;
+    scan_neighbors(match, documents);
+    return true;
+}
