@@ -9,33 +9,11 @@ import unittest
 
 import harness
 from harness import Cluster, ReplyError, wait_until
+from search_oracle import SCHEMA, Oracle, document
 from sharding import PATIENT, ShardedCluster
 
 PATIENCE = 60.0
-WORDS = ["red", "green", "fox", "forest", "fog"]
-SCHEMA = ("ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG $.n AS n NUMERIC $.text AS text TEXT "
-          "$.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 40 DISTANCE_METRIC L2").split()
 ORIGIN = ("PARAMS", 2, "q", struct.pack("<40f", *[0] * 40), "DIALECT", 2)
-
-
-def document(chance):
-    return {"tag": chance.choice("abcd"), "n": chance.randrange(50), "text": " ".join(chance.choices(WORDS, k=4)),
-            "v": [chance.randrange(4) for _ in range(40)]}
-
-
-def random_filter(chance, depth=3):
-    """A query, and the same as a function of a document."""
-    if depth > 0 and chance.random() < 0.7:
-        (left, first), (right, second) = random_filter(chance, depth - 1), random_filter(chance, depth - 1)
-        return chance.choice([(f"({left} {right})", lambda d: first(d) and second(d)),
-                              (f"({left} | {right})", lambda d: first(d) or second(d)),
-                              (f"-({left})", lambda d: not first(d))])
-    tags, low, (one, two) = chance.sample("abcde", 2), chance.randrange(50), chance.choices(WORDS, k=2)
-    return chance.choice([(f"@tag:{{{'|'.join(tags)}}}", lambda d: d["tag"] in tags),
-                          (f"@n:[({low} {low + 9}]", lambda d: low < d["n"] <= low + 9),
-                          (one, lambda d: one in d["text"].split()),
-                          (f"{one[:3]}*", lambda d: f" {one[:3]}" in f" {d['text']}"),
-                          (f'"{one} {two}"', lambda d: f" {one} {two} " in f" {d['text']} ")])
 
 
 def fill(client, count, seed=1):
@@ -73,20 +51,27 @@ class Sharded(unittest.TestCase):
 
     def test_random_queries_agree_with_a_scan_and_with_a_whole_database(self):
         (split, documents), (whole, _) = self.indexed(0, 300), self.indexed(1, 300)
-        chance = random.Random(2)
-        for _ in range(60):
-            query, passes = random_filter(chance)
-            keys = sorted(key for key, value in documents.items() if passes(value))
+        oracle = Oracle(documents.values(), random.Random(2))
+        for _ in range(150):
+            query, score = oracle.query()
+            scores = {key: found for key, value in documents.items() if (found := score(value)) is not None}
+            keys = sorted(scores)
             by_number = sorted(keys, key=lambda key: -documents[key]["n"])
             nearest = sorted(keys, key=lambda key: sum(x * x for x in documents[key]["v"]))[:5]
             commands = [("FT.SEARCH", "i", query, "NOCONTENT", "SORTBY", "n", "DESC", "LIMIT", 3, 7, *ORIGIN),
                         ("FT.SEARCH", "i", f"({query})=>[KNN 5 @v $q]", "NOCONTENT", *ORIGIN),
                         ("FT.SEARCH", "i", query, "WITHSCORES", *ORIGIN),
-                        ("FT.AGGREGATE", "i", query, "GROUPBY", 1, "@tag", "REDUCE", "AVG", 1, "n", *ORIGIN)]
+                        ("FT.AGGREGATE", "i", query, "GROUPBY", 1, "@tag", "REDUCE", "AVG", 1, "n", *ORIGIN),
+                        ("FT.SEARCH", "i", query, "WITHSCORES", "NOCONTENT", "LIMIT", 0, 300, *ORIGIN),
+                        ("FT.SEARCH", "i", query, "WITHSCORES", "SCORER", "TFIDF", "FILTER", "n", "(20", "inf", *ORIGIN)]
             replies = split.pipeline(commands)
             self.assertEqual([[len(keys), *by_number[3:10]], [len(nearest), *nearest]], replies[:2], query)
             self.assertEqual(whole.pipeline(commands), replies, query)
             self.assertEqual(len({documents[key]["tag"] for key in keys}), replies[3][0], query)
+            self.assertEqual(keys, sorted(replies[4][1::2]), query)
+            for key, found in zip(replies[4][1::2], replies[4][2::2], strict=True):
+                self.assertAlmostEqual(scores[key], float(found), msg=query)
+            self.assertEqual(sum(documents[key]["n"] > 20 for key in keys), replies[5][0], query)
         self.assertEqual(300, info(split)["num_docs"])
 
     def test_a_search_never_sees_half_a_transaction_while_slots_move(self):
@@ -135,7 +120,7 @@ class Sharded(unittest.TestCase):
 
     def test_a_search_that_times_out_releases_all_shards(self):
         client, documents = self.indexed(0, 2000)
-        query = " ".join(["-*zz*"] * 4000)
+        query = " ".join(["-@text:*zz*"] * 4000)
         self.assertRaisesRegex(ReplyError, "Timeout limit", client.call, "FT.SEARCH", "i", query, "TIMEOUT", 1, "DIALECT", 2)
         self.assertEqual(20, client.call("DEL", *list(documents)[:20]))
         self.assertEqual([1980], client.call("FT.SEARCH", "i", "-*zz*", "LIMIT", 0, 0))

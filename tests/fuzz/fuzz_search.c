@@ -1,5 +1,6 @@
 /* fuzz_search.c - arbitrary arguments of FT.CREATE, FT.SEARCH and FT.AGGREGATE, one on each line after a byte that
- * picks the command. A filter that is accepted must be well-formed postfix, and a schema must take any value. */
+ * picks the command, or with '1' a search of an index of version 1. A filter that is accepted must be well-formed
+ * postfix, and a schema must take any value. */
 #include "node/search/aggregate_inner.h"
 #include "node/search/extract.h"
 #include "node/search/search_request.h"
@@ -22,11 +23,11 @@ static uint32_t split(struct slice text, struct slice *args)
     }
 }
 
-static struct slice define(struct arena *arena, struct slice lines)
+static struct slice define(struct arena *arena, enum schema_version version, struct slice lines)
 {
     struct slice args[ARGS_MAX];
     struct buf *stored = arena_buf(arena);
-    schema_encode(SCHEMA_VERSION_2, args, split(lines, args), 1, stored);
+    schema_encode(version, args, split(lines, args), 1, stored);
     return buf_slice(stored);
 }
 
@@ -43,6 +44,7 @@ static void check_schema(const struct document_context *context, const struct sc
     for (uint32_t i = 0; i < 3 && extract.failure == NULL; i++) {
         search_index_queue(&index, slice_text("key"));
         search_index_put(context, &index, search_index_take(&index), i < 2 ? &draft : NULL, false);
+        search_stems_check(&index);
     }
     CHECK(index.size == 0);
     CHECK(index.posting_count == 0);
@@ -52,7 +54,29 @@ static void check_schema(const struct document_context *context, const struct sc
     search_draft_close(&draft);
 }
 
-static void check_filter(const struct search_query *query)
+static struct slice last_line(struct slice lines)
+{
+    uint64_t begin = lines.size;
+    while (begin > 0 && lines.data[begin - 1] != '\n') begin--;
+    return slice_of(lines.data + begin, lines.size - begin);
+}
+
+/* The shortcuts through the dictionary must not skip a @word that matches. */
+static void check_pattern(const struct search_node *node, struct slice word)
+{
+    uint64_t steps = 0;
+    uint64_t dead_size = 0;
+    if (node->kind == SEARCH_WILDCARD && pattern_wildcard_matches(node->pattern, word, &steps))
+        CHECK(slice_has_prefix(word, pattern_wildcard_prefix(node->pattern)));
+    if (node->kind != SEARCH_FUZZY ||
+        pattern_fuzzy_matches(node->fuzzy, word, &dead_size, &steps) || dead_size == 0)
+        return;
+    CHECK(dead_size <= word.size);
+    CHECK(word.data[dead_size - 1] < UINT8_MAX);
+    CHECK(!pattern_fuzzy_matches(node->fuzzy, slice_of(word.data, dead_size), &dead_size, &steps));
+}
+
+static void check_filter(const struct search_query *query, struct slice word)
 {
     uint32_t depth = 0;
     for (uint32_t at = 0; at < query->node_count; at++) {
@@ -62,6 +86,8 @@ static void check_filter(const struct search_query *query)
         CHECK(depth >= operands);
         for (uint32_t i = 0; i < operands; i++) first = query->nodes[first - 1].first;
         CHECK(node->first == first);
+        if (node->kind >= SEARCH_FUZZY && node->kind < SEARCH_ALL) CHECK(node->term_count % 2 == 0);
+        check_pattern(node, word);
         depth += 1 - operands;
     }
     CHECK(depth == 1);
@@ -92,12 +118,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct slice lines = slice_of(data + 1, size - 1);
     bool is_valid = false;
     if (data[0] == 'c') {
-        is_valid = schema_parse(&context, define(&arena, lines), &request.schema, error);
+        is_valid = schema_parse(&context, define(&arena, SCHEMA_VERSION_2, lines), &request.schema,
+                                error);
         if (is_valid) check_schema(&context, &request.schema, lines);
+        if (is_valid) check_schema(&context, &request.schema, request.schema.prefixes[0]);
     } else {
-        is_valid = search_request_parse(&context, define(&arena, slice_text(DEFINITION)),
-                                        data[0] == 'a', args, split(lines, args), &request, error);
-        if (is_valid) check_filter(&request.query);
+        const struct slice definition = data[0] == '1'
+                                            ? define(&arena, SCHEMA_VERSION_1,
+                                                     slice_text(DEFINITION))
+                                            : define(&arena, SCHEMA_VERSION_2,
+                                                     slice_text(DEFINITION "\n$.p\nAS\np\nGEO"));
+        is_valid = search_request_parse(&context, definition, data[0] == 'a', args,
+                                        split(lines, args), &request, error);
+        if (is_valid) check_filter(&request.query, last_line(lines));
         if (is_valid && request.aggregate != NULL) check_expressions(request.aggregate);
     }
     CHECK(is_valid == (error[0] == 0));
