@@ -235,6 +235,7 @@ static void unlink_terms(const struct document_context *context, struct search_i
             (void)keydir_remove(index->terms, search_term_bytes(term), NULL);
             free_postings(index, term);
             retire(index, term, sizeof *term + term->size);
+            document_charge(context, STEMMER_UNITS);
         } else if (term->count < term->capacity / 4) {
             resize_postings(index, term, term->capacity / 2);
         }

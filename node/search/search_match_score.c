@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "node/search/search_match_inner.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 
 #define BM25_K1 1.2
@@ -163,6 +164,7 @@ static struct tally *find_tally(const struct search_match *match, struct tally *
 {
     const struct slice word = search_term_text(search_term_bytes(term));
     const uint64_t hash = hash64_seeded(word.data, word.size, match->index->hash_seed) | 1;
+    CHECK(count > 0);
     uint64_t slot = hash % count;
     while (tallies[slot].hash != 0 && tallies[slot].hash != hash) slot = (slot + 1) % count;
     tallies[slot].hash = hash;

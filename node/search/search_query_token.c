@@ -5,7 +5,7 @@
 #define SYMBOLS "|(){}[]:;-~*%"
 #define SPACES " \t\n\v\f\r"
 #define CHARGE_SIZE 1024u
-#define CHARGE_UNITS 16u
+#define CHARGE_UNITS 64u
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
