@@ -147,6 +147,8 @@ enum ctl_exit ctl_exit_of(enum kv_err err);
 /* One line on standard error, or the error object. Gives @exit. */
 enum ctl_exit ctl_complain(const struct ctl *ctl, enum ctl_exit exit, const char *code,
                            const char *format, ...) __attribute__((format(printf, 4, 5)));
+/* The same for a @message of any length, in which it replaces unprintable bytes. */
+void ctl_complain_text(const struct ctl *ctl, const char *code, char *message);
 /* Nodes wait for a leader, some of them longer than we do: then the reason of a silence is asked for. */
 bool ctl_is_leaderless(const struct ctl *ctl, enum kv_err err);
 enum ctl_exit ctl_failed(const struct ctl *ctl, enum kv_err err); /* what the library says */

@@ -382,11 +382,17 @@ static void say(const struct ctl *ctl, const char *head, char *message, const ch
     }
 }
 
+void ctl_complain_text(const struct ctl *ctl, const char *code, char *message)
+{
+    char head[96];
+    (void)snprintf(head, sizeof head, "{\"error\":{\"code\":\"%s\",\"message\":", code);
+    say(ctl, head, message, "}}\n");
+}
+
 enum ctl_exit ctl_complain(const struct ctl *ctl, enum ctl_exit exit, const char *code,
                            const char *format, ...)
 {
     char message[1024];
-    char head[96];
     int size = 0;
     va_list args;
     if (ctl->is_script && strcmp(code, "usage") == 0) {
@@ -395,8 +401,7 @@ enum ctl_exit ctl_complain(const struct ctl *ctl, enum ctl_exit exit, const char
     va_start(args, format);
     (void)vsnprintf(message + size, sizeof message - (size_t)size, format, args);
     va_end(args);
-    (void)snprintf(head, sizeof head, "{\"error\":{\"code\":\"%s\",\"message\":", code);
-    say(ctl, head, message, "}}\n");
+    ctl_complain_text(ctl, code, message);
     return exit;
 }
 

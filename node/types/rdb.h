@@ -97,7 +97,11 @@ void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
 /* False at the end or on error; see reader.status. @element is borrowed until the next call. Names may repeat. Not
  * for streams. The text of a JSON document is not validated. */
 bool rdb_read(struct rdb_reader *reader, struct element *element);
-const char *rdb_unsupported_name(const struct rdb_reader *reader); /* "an array" */
+#define RDB_NAME_SIZE 64u
+/* Such as "an array". May borrow from @text. */
+const char *rdb_unsupported_name(const struct rdb_reader *reader, char text[RDB_NAME_SIZE]);
+/* True for a JSON document in a version of its encoding that cannot be read. */
+bool rdb_is_unknown_json(const struct rdb_value *value);
 
 /* ---- files (rdb_file.c) --------------------------------------------------------------------------------- */
 
@@ -105,14 +109,14 @@ struct rdb_file {
     struct reader in;
     const char *wrong; /* Why reading cannot continue; NULL: no error. */
     bool is_aof;       /* The error is that the input is an append-only file, or part of one. */
-    /* Auxiliary data of a module, such as the definitions of search indexes, was skipped. */
-    bool has_module_data;
     uint16_t version;
     uint64_t database; /* Database of the last key. */
     /* Set at the end: the checksum of all preceding bytes; 0: none was written. */
     uint64_t checksum;
     /* If set by the caller, collects the function libraries as a payload body (rdb_function.h). */
     struct buf *functions;
+    /* Likewise for the auxiliary data of modules: a struct slice of the input for each, from its module id on. */
+    struct buf *module_data;
     char digits[RDB_DIGITS_SIZE];
 };
 

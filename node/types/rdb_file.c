@@ -188,6 +188,15 @@ static void read_function(struct rdb_file *file, const struct rdb_scratch *room)
     buf_append(file->functions, begin, (uint64_t)(file->in.at - begin));
 }
 
+static void read_module_data(struct rdb_file *file, const struct rdb_scratch *room)
+{
+    const uint8_t *begin = file->in.at;
+    skip(&file->in, "lm", room);
+    const struct slice data = slice_of(begin, (uint64_t)(file->in.at - begin));
+    if (file->module_data != NULL && !file->in.bad)
+        buf_append(file->module_data, &data, sizeof data);
+}
+
 static void check_trailer(struct rdb_file *file)
 {
     const struct slice rest = slice_of(file->in.at, (uint64_t)(file->in.end - file->in.at));
@@ -216,10 +225,7 @@ static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_sc
         break;
     case OPCODE_SLOT_INFO: skip(in, "lll", room); break;
     case OPCODE_FUNCTION: read_function(file, room); break;
-    case OPCODE_MODULE_AUX:
-        file->has_module_data = true;
-        skip(in, "lm", room);
-        break;
+    case OPCODE_MODULE_AUX: read_module_data(file, room); break;
     case OPCODE_IDLE: skip(in, "l", room); break;
     case OPCODE_FREQ: skip(in, "1", room); break;
     case OPCODE_AUX: read_aux_field(file, room); break;

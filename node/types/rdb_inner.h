@@ -28,10 +28,12 @@ enum { RDB_STRING_INT = 0xC0, RDB_STRING_LZF = 0xC3 };
 enum { RDB_SCORE_NAN = 253, RDB_SCORE_HIGHEST, RDB_SCORE_LOWEST };
 
 /* The data of a module is a sequence of parts, each after a length that gives its kind. */
-enum { RDB_MODULE_EOF, RDB_MODULE_UNSIGNED = 2, RDB_MODULE_STRING = 5 };
+enum { RDB_MODULE_EOF, RDB_MODULE_UNSIGNED = 2, RDB_MODULE_DOUBLE = 4, RDB_MODULE_STRING };
 /* A module id has nine letters of 6 bits, here "ReJSON-RL", and 10 bits for the version of the encoding. */
 #define RDB_JSON_ID_V2 UINT64_C(0x45E25238DF912C02)
 #define RDB_JSON_ID_V3 UINT64_C(0x45E25238DF912C03)
+#define RDB_JSON_ID_V4 UINT64_C(0x45E25238DF912C04)
+#define RDB_MODULE_VERSIONS 1024u
 
 /* Stream encodings, named after the Redis release that introduced them. */
 enum { RDB_STREAM_5_0 = 1, RDB_STREAM_7_0, RDB_STREAM_7_2, RDB_STREAM_8_6, RDB_STREAM_8_8 };
@@ -53,6 +55,8 @@ static inline void rdb_work(const struct rdb_scratch *room, uint64_t size)
 }
 
 uint64_t rdb_length(struct reader *in);
+/* Consumes the kind of the next part of a module's data. Any other than @kind makes @in bad. */
+void rdb_expect_part(struct reader *in, uint64_t kind);
 
 struct rdb_string {
     uint8_t first; /* The string's first byte in the input. */
@@ -70,6 +74,9 @@ enum rdb_status rdb_string_decode(struct rdb_string *string, const struct rdb_sc
 struct slice rdb_read_string(struct rdb_reader *reader, struct buf *buf, char *digits);
 /* Sets reader.status if any input so far was malformed. */
 bool rdb_is_ok(struct rdb_reader *reader);
+
+/* Overwrites rdb_scratch.value with the JSON text for @cbor. Strings are not validated. */
+enum rdb_status rdb_cbor_to_json(struct slice cbor, const struct rdb_scratch *room);
 
 void rdb_put_code(const struct rdb_writer *writer, uint8_t code);
 void rdb_put_length(struct buf *out, uint64_t length);

@@ -2,6 +2,7 @@
 #include "node/types/rdb_inner.h"
 
 #include <math.h>
+#include <stdio.h>
 
 #include "node/types/score.h"
 
@@ -57,6 +58,8 @@ static const struct rdb_format formats[] = {
     [28] = FOREIGN("an array", "a"),
 };
 
+static const struct rdb_format unknown_json = FOREIGN("a JSON document", "lm");
+
 const struct rdb_format *rdb_format_of(const struct rdb_value *value)
 {
     static const struct rdb_format unknown = {0};
@@ -65,7 +68,8 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
     if (value->code == CODE_MODULE && value->body.size > 0) {
         struct reader in = reader_of(value->body);
         const uint64_t id = rdb_length(&in);
-        if (id == RDB_JSON_ID_V2 || id == RDB_JSON_ID_V3) return &json;
+        if (id >= RDB_JSON_ID_V2 && id <= RDB_JSON_ID_V4) return &json;
+        if (id / RDB_MODULE_VERSIONS == RDB_JSON_ID_V2 / RDB_MODULE_VERSIONS) return &unknown_json;
     }
     if (value->version >= RDB_VERSION_VALKEY && value->code >= CODE_VALKEY) {
         return value->code == CODE_VALKEY ? &valkey_hash : &unknown;
@@ -73,9 +77,18 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
     return value->code < sizeof formats / sizeof formats[0] ? &formats[value->code] : &unknown;
 }
 
-const char *rdb_unsupported_name(const struct rdb_reader *reader)
+const char *rdb_unsupported_name(const struct rdb_reader *reader, char text[RDB_NAME_SIZE])
 {
-    return reader->format->foreign;
+    struct reader in = reader->in;
+    if (reader->format != &unknown_json) return reader->format->foreign;
+    (void)snprintf(text, RDB_NAME_SIZE, "%s in encoding version %u", unknown_json.foreign,
+                   (uint32_t)(rdb_length(&in) % RDB_MODULE_VERSIONS));
+    return text;
+}
+
+bool rdb_is_unknown_json(const struct rdb_value *value)
+{
+    return rdb_format_of(value) == &unknown_json;
 }
 
 /* ---- lengths and strings -------------------------------------------------------------------------------- */
@@ -202,9 +215,17 @@ static double read_score(struct reader *in)
     return size == RDB_SCORE_HIGHEST ? HUGE_VAL : -HUGE_VAL;
 }
 
-static void expect_part(struct reader *in, uint64_t kind)
+void rdb_expect_part(struct reader *in, uint64_t kind)
 {
     if (rdb_length(in) != kind) in->bad = true;
+}
+
+/* A document has no name, so that buffer is free for the CBOR. */
+static struct slice read_cbor(struct rdb_reader *reader, char *digits)
+{
+    const struct slice cbor = rdb_read_string(reader, reader->room->name, digits);
+    if (rdb_is_ok(reader)) reader->status = rdb_cbor_to_json(cbor, reader->room);
+    return buf_slice(reader->room->value);
 }
 
 /* In version 2, a flag follows the text. If it is set, two strings describe an index, which is dropped. */
@@ -212,16 +233,18 @@ static struct slice read_json(struct rdb_reader *reader, char *digits)
 {
     struct reader *in = &reader->in;
     const uint64_t id = rdb_length(in);
-    expect_part(in, RDB_MODULE_STRING);
-    const struct slice text = rdb_read_string(reader, reader->room->value, digits);
+    rdb_expect_part(in, RDB_MODULE_STRING);
+    const struct slice text = id == RDB_JSON_ID_V4
+                                  ? read_cbor(reader, digits)
+                                  : rdb_read_string(reader, reader->room->value, digits);
     if (id == RDB_JSON_ID_V2) {
-        expect_part(in, RDB_MODULE_UNSIGNED);
+        rdb_expect_part(in, RDB_MODULE_UNSIGNED);
         for (uint32_t left = rdb_length(in) != 0 ? 2 : 0; left > 0; left--) {
-            expect_part(in, RDB_MODULE_STRING);
+            rdb_expect_part(in, RDB_MODULE_STRING);
             (void)rdb_string_read(in);
         }
     }
-    expect_part(in, RDB_MODULE_EOF);
+    rdb_expect_part(in, RDB_MODULE_EOF);
     return text;
 }
 

@@ -130,6 +130,16 @@ class Scenarios:
         self.theirs.call("FT.DROPINDEX", "idx")
         self.assertIn("search indexes differ", str(follower.stop(REFUSED)))
 
+    def test_regular_expressions_and_functions(self):
+        self.assertEqual(b'["red"]', self.ours.call("JSON.GET", "doc:2", '$[?(@ =~ "(?i)^R.d$")]'))
+        self.ours.call("JSON.SET", "slow", "$", json.dumps(["a", "a" * 60 + "!"]))
+        self.assertRaisesRegex(ReplyError, "TOOBIG", self.ours.call, "JSON.DEL", "slow", '$[?(@ =~ "(a+)+$")]')
+        self.assertEqual(2, self.ours.call("JSON.ARRLEN", "slow"))
+        load = "FT.AGGREGATE", "idx", "*", "LOAD", 4, "@color", "$.n", "AS", "n", "FILTER", "@n == 3", "APPLY"
+        rows = self.ours.call(*load, "format('%s %s', upper(@color), timefmt(@n * 86400, '%F'))", "AS", "x")
+        self.assertEqual(b"BLUE 1970-01-04", rows[1][-1])
+        self.assertRaisesRegex(ReplyError, "Not enough arguments", self.ours.call, *load, "format('%s')", "AS", "x")
+
     def test_undo(self):
         before = content(self.ours)
         self.ours.call("FLUSHALL")
@@ -195,7 +205,7 @@ class Whole(Scenarios, ToolsTest):
         report = next(row for row in map(json.loads, output.splitlines()) if "copied" in row)
         self.assertEqual((1, 1, 2), (report["copied"], report["verified"], report["skipped"]))
         self.assertEqual(2, output.count("it is not valid JSON"))
-        self.assertIn("may define search indexes", output)
+        self.assertIn("cannot read their definitions", output)
         self.assertEqual([b'{"a":[1,"A/"]}', 0], run(self.ours, [("JSON.GET", "spaced"), ("EXISTS", "invalid", "deep")]))
 
     def as_redis(self, cluster):
@@ -205,8 +215,8 @@ class Whole(Scenarios, ToolsTest):
 
     def test_a_running_server_is_imported(self):
         self.make_target()
-        self.assertIn("not imported: 1 search indexes", self.kvctl(self.target, "import", self.as_redis(self.source), "--no-follow"))
-        self.assertEqual(content(self.ours), content(self.theirs))
+        self.assertIn("search indexes: 1 copied", self.kvctl(self.target, "import", self.as_redis(self.source), "--no-follow"))
+        self.assert_copy(self.theirs)
 
     def test_an_export_follows_documents(self):
         self.make_target()

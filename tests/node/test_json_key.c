@@ -1,4 +1,6 @@
 /* JSON as a data type: what the commands for all keys do with a document. tests/cluster/test_json.py has more. */
+#include <stdlib.h>
+
 #include "node/types/json_key.h"
 
 #include "node/engine/cluster_version.h"
@@ -185,6 +187,83 @@ TEST(json_key, restore_reads_both_versions_and_stores_canonical_text)
     fixture_close(&node);
 }
 
+/* Restores the first @size bytes of CBOR, given in hexadecimal. */
+static const char *restore_cbor(const char *hex, uint64_t size)
+{
+    struct buf value = {0};
+    buf_text(&value, MODULE "\4\5\x80");
+    buf_u32(&value, __builtin_bswap32((uint32_t)size));
+    for (uint64_t i = 0; i < size; i++)
+        buf_u8(&value, (uint8_t)strtoul((char[]){hex[2 * i], hex[2 * i + 1], 0}, NULL, 16));
+    buf_u8(&value, 0);
+    const char *reply = restore(buf_slice(&value), "0");
+    buf_close(&value);
+    return reply;
+}
+
+/* The bytes were produced by the encoder of RedisJSON 8.8.0, the crate ijson at revision 3dcd744. */
+TEST(json_key, restore_reads_the_cbor_of_redis_8_8)
+{
+    static const struct {
+        const char *hex, *text;
+    } rows[] = {
+        {"a2616185f6f5f4a0806066c3a90a225c01",
+         "{\"a\":[null,true,false,{},[]],\"\":\"é\\n\\\"\\\\\\u0001\"}"},
+        {"8800381819012c3a0001116ff93c00fa47c35040fb3fb999999999999afb7e37e43c8800759c",
+         "[0,-25,300,-70000,1.0,100000.5,0.1,1e300]"},
+        {"831bffffffffffffffff3b7fffffffffffffff60",
+         "[18446744073709551615,-9223372036854775808,\"\"]"},
+        {"84d848428001d84041ffd84d42d4fed84542ffff", "[[-128,1],[255],[-300],[65535]]"},
+        {"83d84e4490eefeffd84644ffffffffd84f480000000000000080",
+         "[[-70000],[4294967295],[-9223372036854775808]]"},
+        {"d84748ffffffffffffffff", "[18446744073709551615]"},
+        {"82d85446003c00b8b15cda00010000420048", "[[1.0,-0.5,300.25],[131072.0]]"},
+        {"82d855449a99993ed856509a9999999999b9bf0100000000000000",
+         "[[0.30000001192092896],[-0.1,5e-324]]"},
+        {"30", "-17"},
+    };
+    fixture_open(&node);
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        char expected[128];
+        const uint64_t size = strlen(rows[i].hex) / 2;
+        for (uint64_t part = 0; part < size; part++)
+            EXPECT_BEGINS(restore_cbor(rows[i].hex, part), BAD);
+        EXPECT_TEXT(restore_cbor(rows[i].hex, size), "+OK ");
+        (void)snprintf(expected, sizeof expected, "$%zu %s ", strlen(rows[i].text), rows[i].text);
+        EXPECT_TEXT(ask("JSON.GET k"), expected);
+    }
+    /* LZF: two literal bytes, and three repetitions of the last. */
+    EXPECT_TEXT(restore(BYTES(MODULE "\4\5\xc3\5\5\1\x84\7\x20\0\0"), "0"), "+OK ");
+    EXPECT_TEXT(ask("JSON.GET k"), "$9 [7,7,7,7] ");
+    fixture_close(&node);
+}
+
+TEST(json_key, cbor_that_is_no_document_is_rejected)
+{
+    static const char *const rows[] = {"0101",
+                                       "a10101",
+                                       "4100",
+                                       "61ff",
+                                       "9fff",
+                                       "f7",
+                                       "d8554100",
+                                       "d8414100",
+                                       "d84001",
+                                       "3b8000000000000000",
+                                       "7bffffffffffffffff",
+                                       "9bffffffffffffffff"};
+    char deep[2 * 129];
+    fixture_open(&node);
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
+        EXPECT_BEGINS(restore_cbor(rows[i], strlen(rows[i]) / 2), BAD);
+    for (size_t i = 0; i < sizeof deep; i++) deep[i] = "81"[i % 2];
+    deep[sizeof deep - 1] = '0';
+    EXPECT_BEGINS(restore_cbor(deep, 129), BAD);
+    EXPECT_TEXT(restore_cbor(deep + 2, 128), "+OK ");
+    EXPECT_TRUE(strstr(restore(BYTES(MODULE "\5\5\2[]\0"), "0"), "encoding version 5") != NULL);
+    fixture_close(&node);
+}
+
 TEST(json_key, an_invalid_payload_leaves_the_key_as_it_was)
 {
     const struct slice values[] = {BYTES(MODULE "\3\5\2[1\0"), BYTES(MODULE "\3\5\0\0"),
@@ -212,8 +291,10 @@ TEST(json_key, an_rdb_file_may_have_auxiliary_data_of_modules)
                                 "\xf7\x81moduleid\2\1\5\3idx\1\7\4........\3....\0"
                                 "\x07\1k\x81\x45\xe2\x52\x38\xdf\x91\x2c\3\5\2{}\0"
                                 "\xff\0\0\0\0\0\0\0\0"));
+    file.module_data = &(struct buf){0};
     EXPECT_TRUE(rdb_file_next(&file, &scratch, &entry));
-    EXPECT_TRUE(file.has_module_data);
+    EXPECT_EQ(file.module_data->size, sizeof(struct slice));
+    buf_close(file.module_data);
     rdb_read_begin(&reader, &entry.value, &scratch);
     EXPECT_EQ(reader.type, KEY_JSON);
     EXPECT_TRUE(rdb_read(&reader, &element));

@@ -543,12 +543,11 @@ uint64_t dataset_libraries(struct dataset *dataset, struct buf *out)
     return count;
 }
 
-void dataset_indexes(struct dataset *dataset, struct buf *out)
+static void list_definitions(struct dataset *dataset, struct slice prefix, struct buf *out)
 {
-    const struct slice prefix = slice_of(RESERVED_INDEX, sizeof RESERVED_INDEX - 1);
     struct dataset_cursor cursor = dataset_keys(dataset, space_database(RESERVED_SPACE), prefix);
     for (struct dataset_item item; next_item(&cursor, &item);) {
-        const bool is_valid = reserved_is_index(item.key) &&
+        const bool is_valid = dataset_is_definition(RESERVED_SPACE, item.key) &&
                               item.key.data[prefix.size] < SPACE_DATABASES;
         if (!dataset_require(dataset, is_valid, DATASET_BAD_INDEX)) return;
         buf_u8(out, item.key.data[prefix.size]);
@@ -557,8 +556,18 @@ void dataset_indexes(struct dataset *dataset, struct buf *out)
     }
 }
 
+void dataset_indexes(struct dataset *dataset, struct buf *out)
+{
+    list_definitions(dataset, slice_of(RESERVED_INDEX, sizeof RESERVED_INDEX - 1), out);
+}
+
+void dataset_aliases(struct dataset *dataset, struct buf *out)
+{
+    list_definitions(dataset, slice_of(RESERVED_ALIAS, sizeof RESERVED_ALIAS - 1), out);
+}
+
 bool dataset_is_definition(uint16_t space, struct slice key)
 {
-    return space == RESERVED_SPACE &&
-           (dataset_has_prefix(key, library_prefix()) || reserved_is_index(key));
+    return space == RESERVED_SPACE && (dataset_has_prefix(key, library_prefix()) ||
+                                       reserved_is_index(key) || reserved_is_alias(key));
 }

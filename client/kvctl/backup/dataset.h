@@ -144,7 +144,9 @@ struct stream_id dataset_deleted_id(const struct dataset_collection *stream);
 uint64_t dataset_libraries(struct dataset *dataset, struct buf *out);
 /* Appends each search index: u8 database as clients name it, sized name, sized value (storage/format/reserved.h). */
 void dataset_indexes(struct dataset *dataset, struct buf *out);
-/* Whether the key defines a function library or a search index. */
+/* The same for their aliases. */
+void dataset_aliases(struct dataset *dataset, struct buf *out);
+/* Whether the key defines a function library, a search index or an alias. */
 bool dataset_is_definition(uint16_t space, struct slice key);
 
 #endif

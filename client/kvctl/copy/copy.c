@@ -226,6 +226,7 @@ static bool differs(struct copy *copy, struct verifier_key key, const struct rdb
                     int64_t *since_ms)
 {
     while (verifier_match(&copy->verifier, &key, entry, NULL) == CTL_MATCH_DIFFERENT) {
+        if (verifier_is_rounded_copy(&copy->verifier, &key, entry)) break;
         if (copy->difference_count > 0 || !target_await_replica(copy->target, since_ms) ||
             !verifier_read(&copy->verifier, &key, 1))
             return true;

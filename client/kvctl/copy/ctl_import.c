@@ -69,6 +69,27 @@ void ctl_import_skip(struct ctl_import *import, uint64_t database, struct slice 
         import->is_export ? "exported" : "imported", ctl_import_key_text(key, text), database, why);
 }
 
+bool ctl_import_is_first_report(struct ctl_import *import, const char *subject)
+{
+    const uint64_t hash = hash64(subject, strlen(subject));
+    for (uint64_t at = 0; at < import->reported.size; at += sizeof hash) {
+        if (get_u64(import->reported.data + at) == hash) return false;
+    }
+    buf_u64(&import->reported, hash);
+    return import->exit == CTL_DONE;
+}
+
+void ctl_import_report_omission(struct ctl_import *import, const char *what, const char *why)
+{
+    struct buf message = {0};
+    if (!ctl_import_is_first_report(import, what)) return;
+    buf_printf(&message, "not imported: %s: %s", what, why);
+    buf_u8(&message, 0);
+    ctl_progress_end(&import->progress);
+    ctl_complain_text(import->ctl, "skipped", (char *)message.data);
+    buf_close(&message);
+}
+
 /* ---- signals --------------------------------------------------------------------------------- */
 
 static const int signals[SIGNAL_COUNT] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
@@ -190,6 +211,7 @@ static void report(const struct ctl_import *import)
         ctl_json_uint("libraries", import->library_count);
         ctl_json_uint("libraries_skipped", import->skipped_library_count);
         ctl_json_uint("indexes", import->index_count);
+        ctl_json_uint("indexes_skipped", import->skipped_index_count);
         ctl_json_bool("resumed", import->is_resumed);
         if (import->is_dry_run) ctl_json_bool("dry_run", true);
         if (import->revision != 0) {
@@ -210,8 +232,10 @@ static void report(const struct ctl_import *import)
             (void)printf("\nfunction libraries: %" PRIu64 " copied", import->library_count);
         if (import->skipped_library_count > 0)
             (void)printf(", %" PRIu64 " skipped", import->skipped_library_count);
-        if (import->index_count > 0)
+        if (import->index_count + import->skipped_index_count > 0)
             (void)printf("\nsearch indexes: %" PRIu64 " copied", import->index_count);
+        if (import->skipped_index_count > 0)
+            (void)printf(", %" PRIu64 " skipped", import->skipped_index_count);
         if (import->revision != 0) (void)printf("\nsource revision: %" PRIu64, import->revision);
     }
     (void)fputc('\n', stdout);
@@ -234,8 +258,11 @@ enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
     for (size_t i = 0; i < SIGNAL_COUNT; i++) (void)sigaction(signals[i], &before[i], NULL);
     for (size_t i = 0; i < sizeof import.bufs / sizeof import.bufs[0]; i++)
         buf_close(&import.bufs[i]);
-    buf_close(&import.reported_libraries);
+    buf_close(&import.reported);
+    buf_close(&import.indexes);
     if (import.exit != CTL_DONE) return import.exit;
     if (!import.is_quiet) report(&import);
-    return import.skipped_count + import.skipped_library_count > 0 ? CTL_REFUSED : CTL_DONE;
+    return import.skipped_count + import.skipped_library_count + import.skipped_index_count > 0
+               ? CTL_REFUSED
+               : CTL_DONE;
 }

@@ -50,15 +50,18 @@ struct ctl_import {
     /* Keys that the last verification found equal, changed by another client, and evicted. */
     uint64_t verified_count, changed_count, evicted_count;
     uint64_t library_count, skipped_library_count; /* in the last copy of the libraries */
-    uint64_t index_count;          /* search indexes of the source that the target has received */
-    bool has_libraries;            /* The ledger of libraries may exist. */
-    struct buf reported_libraries; /* hashes of libraries reported as skipped */
+    uint64_t index_count;         /* search indexes of the source that the target has received */
+    uint64_t skipped_index_count; /* in the last copy of the indexes, including parts of them */
+    struct buf indexes;           /* those that this run has copied from Redis (index_list.h) */
+    bool has_libraries;           /* The ledger of libraries may exist. */
+    struct buf reported;          /* hashes of the subjects of ctl_import_is_first_report() */
     struct ctl_progress progress;
 
     char name[64]; /* of the marker */
     uint64_t value_size_max;
     struct buf bufs[4];
     struct rdb_scratch room;
+    char type_name[RDB_NAME_SIZE];      /* of the last unsupported value */
     void (*on_exchange)(void *context); /* Called between exchanges with the target; may be NULL. */
     void *context;
 };
@@ -83,6 +86,10 @@ void ctl_import_note_resume(struct ctl_import *import, bool has_marker);
 /* Reports and counts a key that cannot be imported. */
 void ctl_import_skip(struct ctl_import *import, uint64_t database, struct slice key,
                      const char *why);
+/* True once for each @subject, unless the import has failed. */
+bool ctl_import_is_first_report(struct ctl_import *import, const char *subject);
+/* Reports once that @what, which is not a key, cannot be imported. */
+void ctl_import_report_omission(struct ctl_import *import, const char *what, const char *why);
 const char *ctl_import_key_text(struct slice key, char text[CTL_IMPORT_TEXT_SIZE]);
 
 /* Replaces the contents of @out with the canonical form of a JSON @text. Returns false if FlashKV rejects the text. */
@@ -128,6 +135,16 @@ void ctl_import_skip_libraries(struct ctl_import *import, uint64_t count, const 
                                const char *why);
 /* Like target_finish(), and deletes the set of imported libraries with the marker. */
 void ctl_import_finish(struct ctl_import *import);
+
+/* ---- ctl_import_index.c: the search indexes of Redis ----------------------------------------- */
+
+/* Call if the source has indexes. Notes once that --prefix excludes them. */
+bool ctl_import_includes_indexes(struct ctl_import *import);
+/* Creates the indexes in @source, the source's complete list (index_list.h). A different index with the same name is
+ * replaced only with --prune, or if this run has copied it. */
+void ctl_import_indexes(struct ctl_import *import, const struct buf *source);
+/* Counts and reports an index, or a part of one, that cannot be imported. */
+void ctl_import_skip_index(struct ctl_import *import, const char *what, const char *why);
 
 /* ---- ctl_import_file.c, ctl_live.c: the sources ---------------------------------------------- */
 

@@ -16,6 +16,7 @@
 
 #include "client/kvctl/backup/age.h"
 #include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/copy/index_list.h"
 #include "client/kvctl/copy/mirror.h"
 #include "node/types/rdb_function.h"
 #include "storage/backup.h"
@@ -35,6 +36,7 @@ struct input {
     bool is_verified;
     struct rdb_scratch room; /* for keys */
     struct buf functions;    /* as in rdb_file.functions */
+    struct buf module_data;  /* likewise */
     struct target target;
     struct copy copy;
     struct rdb_file file;   /* The state of the walk. */
@@ -242,6 +244,7 @@ static uint64_t verify(struct input *source)
     uint64_t sum = 0;
     rdb_file_begin(&file, slice_of(source->bytes, source->size));
     file.functions = &source->functions;
+    file.module_data = &source->module_data;
     while (rdb_file_next(&file, &source->room, &entry)) {
         if (!ctl_import_is_running(import)) return 0;
         on_read(source, entry.key.size);
@@ -255,12 +258,6 @@ static uint64_t verify(struct input *source)
     if (file.wrong != NULL) {
         reject_content(source, &file, valid_size);
         return 0;
-    }
-    if (file.has_module_data) {
-        ctl_note(import->ctl, &import->progress,
-                 "not imported: the module data in %s, which may define search indexes; create "
-                 "them with FT.CREATE",
-                 source->path);
     }
     if (file.checksum == 0) {
         ctl_note(import->ctl, &import->progress,
@@ -282,6 +279,35 @@ static void copy_libraries(struct input *source)
                                   functions.error);
     }
     buf_close(&libraries);
+}
+
+static void read_module_data(struct ctl_import *import, struct slice data, struct buf *indexes)
+{
+    char why[CTL_IMPORT_WHY_SIZE];
+    struct rdb_module module;
+    rdb_module_init(&module, data);
+    if (strcmp(module.name, INDEX_LIST_MODULE) != 0) {
+        if (ctl_import_is_first_report(import, module.name))
+            ctl_note(import->ctl, &import->progress,
+                     "ignoring the auxiliary data of the module type %s", module.name);
+    } else if (!index_list_read_rdb(&module, indexes) && ctl_import_includes_indexes(import)) {
+        (void)snprintf(why, sizeof why,
+                       "kvctl cannot read their definitions, which have encoding version %u; "
+                       "import the running server, or create them with FT.CREATE",
+                       module.version);
+        ctl_import_skip_index(import, "search indexes", why);
+    }
+    rdb_module_close(&module);
+}
+
+static void copy_indexes(struct input *source)
+{
+    struct buf indexes = {0};
+    const struct slice *data = (const void *)source->module_data.data;
+    for (uint64_t i = 0; i < source->module_data.size / sizeof *data; i++)
+        read_module_data(source->import, data[i], &indexes);
+    ctl_import_indexes(source->import, &indexes);
+    buf_close(&indexes);
 }
 
 static void remember_name(struct input *source, const struct verifier_key *key)
@@ -362,6 +388,7 @@ static void import_keys(struct input *source)
     ctl_import_note_resume(import, copy->skips_equal);
     if (!copy_check_room(copy) || !target_commit(&source->target, NULL)) return;
     copy_libraries(source);
+    copy_indexes(source);
     copy_keys(copy);
     if (target_commit(&source->target, NULL)) copy_verify(copy, COPY_BUG_ADVICE);
 }
@@ -393,5 +420,6 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(source.names[i]);
     buf_close(&key);
     buf_close(&source.functions);
+    buf_close(&source.module_data);
     (void)munmap(source.bytes, source.size);
 }

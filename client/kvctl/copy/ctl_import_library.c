@@ -5,7 +5,6 @@
 
 #include "client/kvctl/copy/target.h"
 #include "node/scripting/cache/scripts.h"
-#include "storage/base/hash.h"
 
 void ctl_import_add_library(struct buf *libraries, struct slice name, struct slice code)
 {
@@ -24,15 +23,8 @@ static bool has_library(struct slice libraries, struct slice name)
 void ctl_import_skip_libraries(struct ctl_import *import, uint64_t count, const char *what,
                                const char *why)
 {
-    const uint64_t hash = hash64(what, strlen(what));
-    if (import->exit != CTL_DONE) return;
     import->skipped_library_count += count;
-    for (uint64_t at = 0; at < import->reported_libraries.size; at += sizeof hash) {
-        if (get_u64(import->reported_libraries.data + at) == hash) return;
-    }
-    buf_u64(&import->reported_libraries, hash);
-    ctl_progress_end(&import->progress);
-    (void)ctl_complain(import->ctl, CTL_REFUSED, "skipped", "not imported: %s: %s", what, why);
+    ctl_import_report_omission(import, what, why);
 }
 
 static void skip(struct ctl_import *import, struct slice name, const char *what, const char *why)

@@ -233,6 +233,7 @@ static bool verify(struct ctl_live *live)
     prune(live);
     live->is_verifying = false;
     ctl_live_copy_libraries(live);
+    ctl_live_copy_indexes(live);
     run_round(live);
     if (is_last && live->gap != NULL) fail_as_busy(live);
     if (!ctl_live_is_healthy(live)) return false;
@@ -380,6 +381,7 @@ static void run(struct ctl_live *live)
         /* Earlier events are not gaps, because a walk follows. */
         live->counters = ctl_live_read_counters(live);
         ctl_live_copy_libraries(live);
+        ctl_live_copy_indexes(live);
         walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
         if (import->prunes && live->walked_count == 0 && import->copied_count == 0 &&
             !ctl_import_selects_all(import) && ctl_live_is_healthy(live))

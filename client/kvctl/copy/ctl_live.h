@@ -128,10 +128,11 @@ enum ctl_live_mode {
 /* Processes the keys in @names and removes them from the set. */
 void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_live_mode mode);
 
-/* ---- ctl_live_library.c ---------------------------------------------------------------------- */
+/* ---- ctl_live_library.c, ctl_live_index.c ---------------------------------------------------- */
 
-/* Copies the server's current function libraries to the cluster. */
+/* These copy the server's current function libraries and search indexes to the cluster. */
 void ctl_live_copy_libraries(struct ctl_live *live);
+void ctl_live_copy_indexes(struct ctl_live *live);
 
 /* ---- ctl_live_listen.c ----------------------------------------------------------------------- */
 

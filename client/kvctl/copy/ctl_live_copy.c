@@ -120,6 +120,7 @@ struct batch {
         struct slice key;
         enum action { ACTION_NONE, ACTION_COPY, ACTION_DELETE, ACTION_UNTRACK } action;
         bool is_absent;    /* at the source */
+        bool needs_text;   /* It is a JSON document whose DUMP cannot be read. */
         uint64_t size;     /* approximate size of the value */
         int64_t expiry_ms; /* at the source, as PEXPIRETIME gives it */
     } rows[BATCH_COUNT];
@@ -272,29 +273,66 @@ static void measure(struct ctl_live *live, const struct verifier_key *copy,
                       (struct room_cost){size, size + LEDGER_OVERHEAD_MEMORY});
 }
 
-/* A key that changes between its two replies is notified again, or differs in the verification. */
-static void read_value(struct batch *batch, uint32_t at)
+/* @value is NULL if the key is absent, or if there is an @error. A key that changes between its replies is notified
+ * again, or differs in the verification. */
+static void process_value(struct batch *batch, uint32_t at, const struct rdb_value *value,
+                          const char *error)
 {
     struct ctl_live *live = batch->live;
     const struct row *row = &batch->rows[at];
-    const struct resp_node *dump = ctl_redis_expect(&live->data, "DUMP");
-    const bool exists = row->expiry_ms != -2 && dump->kind != RESP_NULL;
     struct rdb_entry entry = {.key = row->key,
                               .expiry_ms = row->expiry_ms < 0 ? 0 : (uint64_t)row->expiry_ms};
     if (live->data.state != CTL_REDIS_OPEN || !target_is_ok(&live->target)) return;
-    const bool is_valid = exists && rdb_payload_open(dump->text, &live->import->room, &entry.value);
+    if (value != NULL) entry.value = *value;
     if (batch->mode == CTL_LIVE_MEASURE) {
-        if (is_valid) measure(live, &batch->copies[at], &entry);
-    } else if (!exists) {
+        if (value != NULL) measure(live, &batch->copies[at], &entry);
+    } else if (value == NULL && error == NULL) {
         delete_absent(batch, at);
     } else {
-        const char *why = is_valid ? copy_value(batch, at, &entry)
-                                   : "the checksum of its DUMP is wrong";
+        const char *why = value != NULL ? copy_value(batch, at, &entry) : error;
         /* An older copy must not be mistaken for the current value. */
         if (why != NULL) target_delete(&live->target, row->key);
         update_skipped(batch, row->key, why);
     }
     target_commit_if_full(&live->target);
+}
+
+static void read_dump(struct batch *batch, uint32_t at)
+{
+    struct rdb_value value;
+    const struct resp_node *dump = ctl_redis_expect(&batch->live->data, "DUMP");
+    if (batch->rows[at].expiry_ms == -2 || dump->kind == RESP_NULL) {
+        process_value(batch, at, NULL, NULL);
+    } else if (!rdb_payload_open(dump->text, &batch->live->import->room, &value)) {
+        process_value(batch, at, NULL, "the checksum of its DUMP is wrong");
+    } else if (rdb_is_unknown_json(&value)) {
+        batch->rows[at].needs_text = true;
+    } else {
+        process_value(batch, at, &value, NULL);
+    }
+}
+
+/* Turns the reply to JSON.GET into a value in a known encoding. */
+static void read_text(struct batch *batch, uint32_t at)
+{
+    const struct resp_node *reply = ctl_redis_read(&batch->live->data);
+    if (reply->kind != RESP_BULK) {
+        process_value(batch, at, NULL,
+                      reply->kind == RESP_NULL ? NULL
+                                               : "its DUMP has an unknown encoding, and the source "
+                                                 "refuses JSON.GET; its user needs +json.get");
+        return;
+    }
+    struct buf out = {0};
+    const struct rdb_writer writer = {
+        .out = &out, .room = &batch->live->import->room, .type = KEY_JSON};
+    rdb_write_begin(&writer, 1);
+    rdb_write(&writer, &(struct element){.value = reply->text});
+    const struct rdb_value value = {.code = out.data[0],
+                                    .version = RDB_VERSION_4_0,
+                                    .body = slice_of(out.data + 1, out.size - 1)};
+    process_value(batch, at, &value, NULL);
+    buf_close(&out);
 }
 
 /* The expiries are requested first, so that no DUMP delays a PTTL. */
@@ -312,7 +350,14 @@ static void copy_group(struct batch *batch, uint32_t count, uint64_t size)
         const int64_t expiry = ctl_redis_expect(&live->data, command)->integer;
         rows[i].expiry_ms = expiry < 0 ? expiry : (int64_t)((uint64_t)base_ms + (uint64_t)expiry);
     }
-    for (uint32_t i = 0; i < count; i++) read_value(batch, i);
+    for (uint32_t i = 0; i < count; i++) read_dump(batch, i);
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (rows[i].needs_text) ctl_redis_put(&live->data, "JSON.GET", rows[i].key);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (rows[i].needs_text) read_text(batch, i);
+    }
 }
 
 /* Copies the values in groups of limited size. Each group is compacted to the front of the rows. */

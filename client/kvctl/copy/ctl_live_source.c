@@ -136,17 +136,6 @@ static void record_slots(struct ctl_live *live)
 
 /* ---- connecting ------------------------------------------------------------------------------ */
 
-/* No command returns the definition of an index. A server without search rejects FT._LIST. */
-static void note_indexes(struct ctl_live *live)
-{
-    ctl_redis_put(&live->data, "FT._LIST", CTL_NO_WORD);
-    const uint32_t count = ctl_redis_read(&live->data)->span - 1;
-    if (count == 0) return;
-    ctl_note(live->import->ctl, &live->import->progress,
-             "not imported: %u search indexes of %s; create them with FT.CREATE", count,
-             live->url.address);
-}
-
 void ctl_live_connect(struct ctl_live *live)
 {
     const bool is_first = live->run_id == 0;
@@ -159,7 +148,6 @@ void ctl_live_connect(struct ctl_live *live)
     const bool is_clustered = field_equals(info, "cluster_enabled:", "1");
     const bool is_replica = field_equals(info, "\nrole:", "slave");
     live->run_id = hash_of(info, "run_id:");
-    if (is_first) note_indexes(live);
     if (is_first && is_clustered) record_slots(live);
     check_slots(live);
     if (is_clustered && is_replica) (void)ctl_redis_call(&live->data, "READONLY", CTL_NO_WORD);

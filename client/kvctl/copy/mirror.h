@@ -58,7 +58,7 @@ struct mirror {
     bool has_stale_expiries; /* The target's relative TTLs may be based on another clock offset. */
     bool walks_relative;     /* The copy walks only the keys that have such TTLs. */
     uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
-    struct buf indexes;      /* The selected search indexes last sent, as in dataset_indexes(). */
+    struct buf indexes;      /* The selected search indexes last sent (index_list.h). */
     uint64_t write_count;    /* Changes by clients that were forwarded. */
 };
 

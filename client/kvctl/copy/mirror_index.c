@@ -1,43 +1,37 @@
-/* Copies the definitions of search indexes from one FlashKV cluster to another.
+/* Copies the definitions and aliases of search indexes from one FlashKV cluster to another.
  *
- * No command returns a definition, so the target's indexes are known only by name. mirror.indexes tells which of them
- * need no replacement. The commands are not part of a transaction, but can be repeated. */
+ * No command returns a stored definition, so mirror.indexes tells which of the target's indexes need no replacement. */
 #include "client/kvctl/copy/mirror.h"
 
 #include <inttypes.h>
 
-#define DEFINITION_VERSION 1u /* See RESERVED_INDEX. */
+#include "client/kvctl/copy/target_index.h"
+#include "node/search/search_alias.h"
 
-/* An item of a list in the format of dataset_indexes(). The database is the source's. */
-struct definition {
-    uint8_t database;
-    struct slice name, value;
-};
-
-static bool next(struct reader *list, struct definition *index)
+/* Reads an item of dataset_indexes() or dataset_aliases(). */
+static bool next_stored(struct reader *list, struct index_definition *item)
 {
     if (list->at == list->end) return false;
-    index->database = reader_u8(list);
-    index->name = reader_sized(list);
-    index->value = reader_sized(list);
+    *item = (struct index_definition){.database = reader_u8(list)};
+    item->name = reader_sized(list);
+    item->stored = reader_sized(list);
     return true;
 }
 
-static void append(struct buf *list, const struct definition *index)
+/* Adds @index to @list, with those of @aliases that refer to it. */
+static void add_with_aliases(struct buf *list, struct index_definition index, struct slice aliases)
 {
-    buf_u8(list, index->database);
-    buf_sized(list, index->name);
-    buf_sized(list, index->value);
-}
-
-static bool contains(const struct buf *list, const struct definition *index, bool compares_value)
-{
-    struct definition other;
-    for (struct reader in = reader_of(buf_slice(list)); next(&in, &other);) {
-        if (other.database == index->database && slice_equal(other.name, index->name))
-            return !compares_value || slice_equal(other.value, index->value);
+    uint8_t room[SEARCH_ALIAS_VALUE_SIZE];
+    const struct slice value = search_alias_value(index.name, index.stored, room);
+    struct buf names = {0};
+    struct index_definition alias;
+    for (struct reader in = reader_of(aliases); next_stored(&in, &alias);) {
+        if (alias.database == index.database && slice_equal(alias.stored, value))
+            buf_sized(&names, alias.name);
     }
-    return false;
+    index.aliases = buf_slice(&names);
+    index_list_add(list, &index);
+    buf_close(&names);
 }
 
 /* Other servers search differently, and an index over a part of its keys would return incomplete results. */
@@ -50,99 +44,99 @@ static bool includes_indexes(const struct mirror *mirror)
 static uint64_t list_source(struct mirror *mirror, struct buf *list)
 {
     struct buf all = {0};
-    struct definition index;
+    struct buf aliases = {0};
+    struct index_definition index;
     uint64_t count = 0;
     dataset_indexes(&mirror->shards[0]->dataset, &all);
-    for (struct reader in = reader_of(buf_slice(&all)); next(&in, &index);) {
+    dataset_aliases(&mirror->shards[0]->dataset, &aliases);
+    for (struct reader in = reader_of(buf_slice(&all)); next_stored(&in, &index);) {
         if (!ctl_import_selects(mirror->import, index.database)) continue;
-        append(list, &index);
+        add_with_aliases(list, index, buf_slice(&aliases));
         count++;
     }
     buf_close(&all);
+    buf_close(&aliases);
     return count;
 }
 
-/* The values are empty. A target that rejects FT._LIST, as release 0.3 does, counts as having no indexes. */
 static uint64_t list_target(struct mirror *mirror, struct buf *list)
 {
     uint64_t count = 0;
     for (uint8_t database = 0; database < SPACE_DATABASES && includes_indexes(mirror); database++) {
         const uint64_t number = ctl_import_target(mirror->import, database);
-        if (!ctl_import_selects(mirror->import, database) ||
-            (mirror->target.databases >> number & 1) == 0)
-            continue;
-        const struct resp_node *names = target_try(&mirror->target, number,
-                                                   TARGET_ARGS(slice_text("FT._LIST")));
-        for (uint32_t i = 1; i < names->span; i++, count++)
-            append(list, &(struct definition){database, names[i].text, slice_text("")});
+        if (ctl_import_selects(mirror->import, database) &&
+            (mirror->target.databases >> number & 1) != 0)
+            count += target_index_list(&mirror->target, database, list);
     }
     return count;
 }
 
-/* Sends @command with the index's name and the sized @arguments. Returns false after an error, which fails the import
- * unless it contains @tolerated. */
-static bool execute(struct mirror *mirror, const char *command, const struct definition *index,
-                    struct reader arguments, const char *tolerated)
+static bool is_well_formed(struct slice stored)
 {
-    char name[CTL_IMPORT_TEXT_SIZE];
-    const struct slice head[] = {slice_text(command), index->name};
-    struct buf args = {0};
-    buf_append(&args, head, sizeof head);
-    while (!arguments.bad && arguments.at != arguments.end) {
-        const struct slice argument = reader_sized(&arguments);
-        buf_append(&args, &argument, sizeof argument);
-    }
-    (void)dataset_require(&mirror->shards[0]->dataset, !arguments.bad, DATASET_BAD_INDEX);
-    struct resp_node reply = {.kind = RESP_NULL};
-    if (mirror_is_ok(mirror) && !mirror->import->is_dry_run)
-        reply = *target_try(&mirror->target, ctl_import_target(mirror->import, index->database),
-                            (const void *)args.data, (uint32_t)(args.size / sizeof head[0]));
-    buf_close(&args);
-    if (reply.kind != RESP_ERROR) return true;
-    if (memmem(reply.text.data, reply.text.size, tolerated, strlen(tolerated)) == NULL)
-        ctl_import_fail(mirror->import, CTL_REFUSED, "target", "the target rejects %s %s: %.*s",
-                        command, ctl_import_key_text(index->name, name), (int)reply.text.size,
-                        (const char *)reply.text.data);
-    return false;
+    struct reader in = index_list_arguments(stored);
+    while (!in.bad && in.at != in.end) (void)reader_sized(&in);
+    return !in.bad && stored.data[0] != 0;
 }
 
-/* Returns false if the target has an index with this name, or after a failure. */
-static bool create(struct mirror *mirror, const struct definition *index)
+/* False: @why has the target's error. */
+static bool copy_index(struct mirror *mirror, const struct index_definition *index, bool exists,
+                       char why[CTL_IMPORT_WHY_SIZE])
 {
-    struct reader value = reader_of(index->value);
-    const uint8_t version = reader_u8(&value);
-    (void)reader_u64(&value); /* The target assigns its own log index. */
-    value.bad |= version != DEFINITION_VERSION;
-    return execute(mirror, "FT.CREATE", index, value, "already exists");
+    struct target *target = &mirror->target;
+    struct index_definition sent;
+    if (!dataset_require(&mirror->shards[0]->dataset, is_well_formed(index->stored),
+                         DATASET_BAD_INDEX))
+        return true;
+
+    mirror->import->index_count++;
+    if (exists && index_list_find(&mirror->indexes, index, &sent) &&
+        slice_equal(sent.stored, index->stored))
+        return true;
+    return (!exists || target_index_drop(target, index, why)) &&
+           target_index_create(target, index, true, why);
 }
 
-static void update_target(struct mirror *mirror, const struct buf *source, bool prunes)
+static bool update_indexes(struct mirror *mirror, const struct buf *source,
+                           const struct buf *present, bool prunes, char why[CTL_IMPORT_WHY_SIZE])
 {
     char name[CTL_IMPORT_TEXT_SIZE];
-    struct ctl_import *import = mirror->import;
-    struct buf present = {0};
-    struct definition index;
-    if (prunes) (void)list_target(mirror, &present);
-    for (struct reader in = reader_of(buf_slice(&present)); next(&in, &index);) {
-        if (!contains(source, &index, false))
-            (void)execute(mirror, "FT.DROPINDEX", &index, (struct reader){0}, "no such index");
+    struct index_definition index;
+    for (struct reader in = reader_of(buf_slice(present));
+         prunes && mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        if (!index_list_find(source, &index, NULL) &&
+            !target_index_drop(&mirror->target, &index, why))
+            return false;
     }
-    import->index_count = 0;
-    for (struct reader in = reader_of(buf_slice(source)); next(&in, &index);) {
-        const bool exists = contains(&present, &index, false);
-        const bool is_current = exists && contains(&mirror->indexes, &index, true);
-        if (exists && !is_current)
-            (void)execute(mirror, "FT.DROPINDEX", &index, (struct reader){0}, "no such index");
-        /* With @prunes, the index can exist only because a reply was lost. */
-        if (is_current || create(mirror, &index) || prunes) {
-            import->index_count++;
-        } else if (import->exit == CTL_DONE) {
-            ctl_note(import->ctl, &import->progress,
+    for (struct reader in = reader_of(buf_slice(source));
+         mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        const bool exists = index_list_find(present, &index, NULL);
+        if (exists && !prunes) {
+            ctl_note(mirror->import->ctl, &mirror->import->progress,
                      "the search index \"%s\" already exists and keeps its definition; to replace "
                      "it, drop it with FT.DROPINDEX and run the command again",
                      ctl_import_key_text(index.name, name));
+        } else if (!copy_index(mirror, &index, exists, why) ||
+                   (mirror_is_ok(mirror) &&
+                    !target_index_add_aliases(&mirror->target, &index, why))) {
+            return false;
         }
     }
+    return true;
+}
+
+/* Aliases are pruned last, so that one that moves to another index is never missing. */
+static void update_target(struct mirror *mirror, const struct buf *source, bool prunes)
+{
+    char why[CTL_IMPORT_WHY_SIZE];
+    struct buf present = {0};
+    struct index_definition index;
+    if (prunes || source->size > 0) (void)list_target(mirror, &present);
+    mirror->import->index_count = 0;
+    bool is_done = update_indexes(mirror, source, &present, prunes, why);
+    for (struct reader in = reader_of(buf_slice(source));
+         is_done && prunes && mirror_is_ok(mirror) && index_list_next(&in, &index);)
+        is_done = target_index_prune_aliases(&mirror->target, &index, why);
+    if (!is_done) ctl_import_fail(mirror->import, CTL_REFUSED, "target", "%s", why);
     buf_close(&present);
 }
 
@@ -181,11 +175,11 @@ bool mirror_has_same_indexes(struct mirror *mirror)
 {
     struct buf source = {0};
     struct buf present = {0};
-    struct definition index;
+    struct index_definition index;
     if (!includes_indexes(mirror)) return true;
     bool is_same = list_source(mirror, &source) == list_target(mirror, &present);
-    for (struct reader in = reader_of(buf_slice(&source)); is_same && next(&in, &index);)
-        is_same = contains(&present, &index, false);
+    for (struct reader in = reader_of(buf_slice(&source)); is_same && index_list_next(&in, &index);)
+        is_same = index_list_find(&present, &index, NULL);
     buf_close(&source);
     buf_close(&present);
     return is_same;

@@ -86,7 +86,8 @@ static struct summary summarize(struct target *target, const struct rdb_entry *e
     }
     if (reader.status == RDB_TOO_LONG)
         summary.error = reader.type == KEY_STRING ? "it is longer than 512 MiB" : TOO_LONG;
-    if (reader.status == RDB_UNSUPPORTED) summary.error = rdb_unsupported_name(&reader);
+    if (reader.status == RDB_UNSUPPORTED)
+        summary.error = rdb_unsupported_name(&reader, import->type_name);
     if (reader.status == RDB_BAD)
         summary.error = reader.type == KEY_JSON
                             ? "it is not valid JSON, or has more than 128 levels of nesting"

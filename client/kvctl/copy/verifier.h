@@ -50,6 +50,9 @@ bool verifier_read(const struct verifier *verifier, struct verifier_key *keys, u
 /* Compares a key that was read with @entry; NULL: it should be absent. @source receives that digest, unless NULL. */
 enum ctl_match verifier_match(const struct verifier *verifier, const struct verifier_key *key,
                               const struct rdb_entry *entry, struct ctl_digest *source);
+/* Whether a differing @key is a JSON document whose doubles a foreign target has merely rounded. Reads it again. */
+bool verifier_is_rounded_copy(const struct verifier *verifier, const struct verifier_key *key,
+                              const struct rdb_entry *entry);
 /* Reports that @key differs, unless @number, which counts such keys from 1, is too high. */
 void verifier_report(struct ctl_import *import, const struct verifier_key *key, uint64_t number);
 

@@ -199,7 +199,7 @@ void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader)
     }
     if (reader->status == RDB_UNSUPPORTED) {
         eval_errorf(eval, DUMP_BAD_FORMAT ": it is %s, which FlashKV does not store",
-                    rdb_unsupported_name(reader));
+                    rdb_unsupported_name(reader, (char[RDB_NAME_SIZE]){0}));
         task_abort(eval);
     }
     if (reader->status != RDB_OK || reader->count == 0) task_fail(eval, DUMP_BAD_FORMAT);

@@ -1,0 +1,123 @@
+/* Imports the search indexes of Redis, which are all in database 0. One failure does not block the others. */
+#include "client/kvctl/copy/ctl_import.h"
+
+#include "client/kvctl/copy/target_index.h"
+
+void ctl_import_skip_index(struct ctl_import *import, const char *what, const char *why)
+{
+    import->skipped_index_count++;
+    ctl_import_report_omission(import, what, why);
+}
+
+static void skip(struct ctl_import *import, const struct index_definition *index, const char *part,
+                 const char *why)
+{
+    char name[CTL_IMPORT_TEXT_SIZE];
+    char what[2 * CTL_IMPORT_TEXT_SIZE];
+    (void)snprintf(what, sizeof what, "%sthe search index \"%s\"", part,
+                   ctl_import_key_text(index->name, name));
+    ctl_import_skip_index(import, what, why);
+}
+
+static void skip_definition(struct ctl_import *import, const struct index_definition *index,
+                            const char *why)
+{
+    struct buf text = {0};
+    buf_printf(&text, "%s; adapt and run this command, then import again: ", why);
+    index_list_describe(index, &text);
+    buf_u8(&text, 0);
+    skip(import, index, "", (const char *)text.data);
+    buf_close(&text);
+}
+
+/* An index that @exists is dropped only for a valid definition. */
+static bool create(struct ctl_import *import, const struct index_definition *index, bool exists)
+{
+    char why[CTL_IMPORT_WHY_SIZE] =
+        "the source's FT.INFO omits the format of its vectors, unlike its RDB file";
+    if (!index->lacks_vector_format && index_list_validate(index->stored, why) &&
+        (!exists || target_index_drop(import->target, index, why)) &&
+        target_index_create(import->target, index, false, why))
+        return true;
+    skip_definition(import, index, why);
+    return false;
+}
+
+static void note_kept(struct ctl_import *import, const struct index_definition *index)
+{
+    char name[CTL_IMPORT_TEXT_SIZE];
+    if (!ctl_import_is_first_report(import, ctl_import_key_text(index->name, name))) return;
+    ctl_note(
+        import->ctl, &import->progress,
+        "warning: the search index \"%s\" already exists and keeps its definition, which may "
+        "differ "
+        "from the source's; to replace it, drop it with FT.DROPINDEX and run the command again",
+        name);
+}
+
+/* Returns true if the target's index is now a copy of @index. */
+static bool copy_index(struct ctl_import *import, const struct index_definition *index, bool exists)
+{
+    char why[CTL_IMPORT_WHY_SIZE];
+    const bool is_equal = exists && target_index_matches(import->target, index);
+    const bool is_kept = exists && !is_equal && !import->prunes &&
+                         !index_list_find(&import->indexes, index, NULL);
+    if (is_kept) {
+        note_kept(import, index);
+    } else if (!is_equal && !create(import, index, exists)) {
+        return false;
+    }
+    if (!target_index_add_aliases(import->target, index, why))
+        skip(import, index, "an alias of ", why);
+    if (index->has_synonyms)
+        skip(import, index, "the synonyms of ",
+             "FlashKV has none; list them in queries, as in (car|auto)");
+    return !is_kept;
+}
+
+/* Drops the indexes that this run has copied, and that the source no longer has. */
+static void drop_removed(struct ctl_import *import, const struct buf *source,
+                         const struct buf *present)
+{
+    char why[CTL_IMPORT_WHY_SIZE];
+    struct index_definition index;
+    for (struct reader in = reader_of(buf_slice(present)); index_list_next(&in, &index);) {
+        if (index_list_find(&import->indexes, &index, NULL) &&
+            !index_list_find(source, &index, NULL) &&
+            !target_index_drop(import->target, &index, why))
+            skip(import, &index, "the deletion of ", why);
+    }
+}
+
+bool ctl_import_includes_indexes(struct ctl_import *import)
+{
+    static const char note[] =
+        "not imported with --prefix: the source's search indexes; if the target needs them, "
+        "create them with FT.CREATE";
+    if (!ctl_import_selects(import, 0)) return false;
+    if (ctl_import_has_prefix(import) && ctl_import_is_first_report(import, note))
+        ctl_note(import->ctl, &import->progress, "%s", note);
+    return !ctl_import_has_prefix(import);
+}
+
+void ctl_import_indexes(struct ctl_import *import, const struct buf *source)
+{
+    struct buf present = {0};
+    struct index_definition index;
+    import->index_count = 0;
+    if (source->size + import->indexes.size == 0 || !ctl_import_includes_indexes(import)) return;
+
+    (void)target_index_list(import->target, 0, &present);
+    drop_removed(import, source, &present);
+    for (struct reader in = reader_of(buf_slice(source));
+         target_is_ok(import->target) && index_list_next(&in, &index);) {
+        /* The caller has reported an index whose definition it could not read. */
+        if (index.stored.size == 0 ||
+            !copy_index(import, &index, index_list_find(&present, &index, NULL)))
+            continue;
+        import->index_count++;
+        if (!index_list_find(&import->indexes, &index, NULL))
+            index_list_add(&import->indexes, &index);
+    }
+    buf_close(&present);
+}

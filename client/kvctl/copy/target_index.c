@@ -1,0 +1,131 @@
+#include "client/kvctl/copy/target_index.h"
+
+#include "node/search/schema.h"
+
+uint64_t target_index_list(struct target *target, uint8_t database, struct buf *list)
+{
+    const struct resp_node *names = target_try(target, ctl_import_target(target->import, database),
+                                               TARGET_ARGS(slice_text("FT._LIST")));
+    for (uint32_t i = 1; i < names->span; i++)
+        index_list_add(list,
+                       &(struct index_definition){.database = database, .name = names[i].text});
+    return names->span - 1;
+}
+
+static const struct resp_node *query_info(struct target *target,
+                                          const struct index_definition *index)
+{
+    return target_try(target, ctl_import_target(target->import, index->database),
+                      TARGET_COMMAND("FT.INFO", index->name));
+}
+
+bool target_index_matches(struct target *target, const struct index_definition *index)
+{
+    struct buf stored = {0};
+    const bool is_same = index_list_read_info(query_info(target, index), &stored) &&
+                         index_list_are_equivalent(buf_slice(&stored), index->stored);
+    buf_close(&stored);
+    return is_same;
+}
+
+/* The errors of a command that was sent again because its reply was lost. The last is that of release 0.4. */
+static bool is_repetition(struct slice error)
+{
+    static const char *const texts[] = {"Index already exists", "Alias does not exist",
+                                        "Unknown Index name", "no such index"};
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        if (memmem(error.data, error.size, texts[i], strlen(texts[i])) != NULL) return true;
+    }
+    return false;
+}
+
+static bool execute(struct target *target, uint8_t database, const struct slice *args,
+                    uint32_t count, char why[CTL_IMPORT_WHY_SIZE])
+{
+    char name[CTL_IMPORT_TEXT_SIZE];
+    if (target->import->is_dry_run || !target_is_ok(target)) return true;
+    const struct resp_node *reply = target_try(target, ctl_import_target(target->import, database),
+                                               args, count);
+    if (reply->kind != RESP_ERROR || is_repetition(reply->text)) return true;
+    (void)snprintf(why, CTL_IMPORT_WHY_SIZE, "the target rejects %.*s %s: %.*s",
+                   ARGUMENTS_SHOW(args[0]), ctl_import_key_text(args[1], name),
+                   (int)reply->text.size, (const char *)reply->text.data);
+    return false;
+}
+
+bool target_index_drop(struct target *target, const struct index_definition *index,
+                       char why[CTL_IMPORT_WHY_SIZE])
+{
+    return execute(target, index->database, TARGET_COMMAND("FT.DROPINDEX", index->name), why);
+}
+
+/* A @version of 0 is not sent. */
+static bool create(struct target *target, const struct index_definition *index, uint8_t version,
+                   char why[CTL_IMPORT_WHY_SIZE])
+{
+    const struct slice head[] = {slice_text("FT.CREATE"), index->name, slice_text("VERSION"),
+                                 TARGET_NUMBER(version)};
+    struct buf args = {0};
+    buf_append(&args, head, (version != 0 ? 4 : 2) * sizeof head[0]);
+    for (struct reader in = index_list_arguments(index->stored); !in.bad && in.at != in.end;) {
+        const struct slice argument = reader_sized(&in);
+        buf_append(&args, &argument, sizeof argument);
+    }
+    const bool is_done = execute(target, index->database, (const void *)args.data,
+                                 (uint32_t)(args.size / sizeof head[0]), why);
+    buf_close(&args);
+    return is_done;
+}
+
+bool target_index_create(struct target *target, const struct index_definition *index,
+                         bool keeps_version, char why[CTL_IMPORT_WHY_SIZE])
+{
+    const uint8_t version = keeps_version ? index->stored.data[0] : 0;
+    if (create(target, index, version, why)) return true;
+    if (version == 0 || strstr(why, "'VERSION'") == NULL) return false;
+
+    /* Release 0.4 lacks the option, and has only version 1. */
+    if (version == SCHEMA_VERSION_1) return create(target, index, 0, why);
+    (void)snprintf(why, CTL_IMPORT_WHY_SIZE,
+                   "the search index \"%s\" needs release 0.5 or later: upgrade the target",
+                   ctl_import_key_text(index->name, (char[CTL_IMPORT_TEXT_SIZE]){0}));
+    return false;
+}
+
+bool target_index_add_aliases(struct target *target, const struct index_definition *index,
+                              char why[CTL_IMPORT_WHY_SIZE])
+{
+    bool is_done = true;
+    for (struct reader in = reader_of(index->aliases); in.at != in.end;) {
+        const struct slice alias = reader_sized(&in);
+        is_done &= execute(target, index->database,
+                           TARGET_COMMAND("FT.ALIASUPDATE", alias, index->name), why);
+    }
+    return is_done;
+}
+
+static bool has_alias(const struct index_definition *index, struct slice alias)
+{
+    for (struct reader in = reader_of(index->aliases); in.at != in.end;) {
+        if (slice_equal(reader_sized(&in), alias)) return true;
+    }
+    return false;
+}
+
+bool target_index_prune_aliases(struct target *target, const struct index_definition *index,
+                                char why[CTL_IMPORT_WHY_SIZE])
+{
+    struct buf extras = {0};
+    const struct resp_node *aliases = ctl_redis_field(query_info(target, index), "aliases");
+    for (uint32_t i = 1; i < aliases->span; i++) {
+        if (!has_alias(index, aliases[i].text)) buf_sized(&extras, aliases[i].text);
+    }
+
+    bool is_done = true;
+    for (struct reader in = reader_of(buf_slice(&extras)); in.at != in.end;) {
+        const struct slice alias = reader_sized(&in);
+        is_done &= execute(target, index->database, TARGET_COMMAND("FT.ALIASDEL", alias), why);
+    }
+    buf_close(&extras);
+    return is_done;
+}

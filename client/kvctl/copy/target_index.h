@@ -1,0 +1,28 @@
+/* target_index.h - the commands for the search indexes of a target. They are not part of a transaction, but can be
+ * repeated. In a dry run, they change nothing. */
+#ifndef KV_KVCTL_COPY_TARGET_INDEX_H
+#define KV_KVCTL_COPY_TARGET_INDEX_H
+
+#include "client/kvctl/copy/index_list.h"
+#include "client/kvctl/copy/target.h"
+
+/* Adds the names of the indexes in the database that receives the source's @database, and returns their number. A
+ * target that rejects FT._LIST, as release 0.3 does, has none. */
+uint64_t target_index_list(struct target *target, uint8_t database, struct buf *list);
+/* Whether the target's index with that name has an equivalent definition. */
+bool target_index_matches(struct target *target, const struct index_definition *index);
+
+/* These return false if the target rejects a command, and then set @why. */
+bool target_index_drop(struct target *target, const struct index_definition *index,
+                       char why[CTL_IMPORT_WHY_SIZE]);
+/* Unless @keeps_version, the target chooses the version of the definition. */
+bool target_index_create(struct target *target, const struct index_definition *index,
+                         bool keeps_version, char why[CTL_IMPORT_WHY_SIZE]);
+/* Points the aliases of @index to it. */
+bool target_index_add_aliases(struct target *target, const struct index_definition *index,
+                              char why[CTL_IMPORT_WHY_SIZE]);
+/* Deletes its other aliases. */
+bool target_index_prune_aliases(struct target *target, const struct index_definition *index,
+                                char why[CTL_IMPORT_WHY_SIZE]);
+
+#endif
