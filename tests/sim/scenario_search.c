@@ -12,6 +12,9 @@
 #define ONLY_C "*2\r\n:1\r\n$4\r\nd{c}\r\n"
 #define ONLY_P "*2\r\n:1\r\n$4\r\nd{p}\r\n"
 #define BOTH "*3\r\n:2\r\n$4\r\nd{c}\r\n$4\r\nd{p}\r\n"
+#define LAST_PAGE "FT.SEARCH i * SORTBY g LIMIT 2 2 RETURN 1 f"
+#define ROW_WITH(key, f) "$4\r\n" key "\r\n*2\r\n$1\r\nf\r\n$1\r\n" f "\r\n"
+#define PAGE_WITH(f) "*5\r\n:4\r\n" ROW_WITH("d{c}", f) ROW_WITH("d{p}", f)
 
 static const struct distributed_stats *router_stats(struct sim *sim)
 {
@@ -134,6 +137,82 @@ TEST(search, after_two_conflicts_it_reads_a_cut_while_writes_continue)
 
     sim_run_for(sim, 2000);
     assert_null(leader_of(sim, PARTICIPANT)->snapshots.oldest);
+    end_without_locks(sim);
+}
+
+/* The last page has one row of each of two shards, which both have too many to send their fields at once. */
+static struct sim *begin_with_pages(uint64_t seed)
+{
+    struct sim *sim = begin_with_index(seed);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    for (uint32_t shard = 0; shard < SHARD_COUNT; shard++) {
+        sim_core(sim, shard, 0)->config.slice_units = 100;
+        sim_shard_leader(sim, shard)->config.slice_units = 100;
+    }
+    run(writer, "HSET d{c}0 g a");
+    run(writer, "HSET d{p}1 g a");
+    run(writer, "HSET d{c} g x f 0");
+    run(writer, "HSET d{p} g x f 0");
+    return sim;
+}
+
+/* Call during the round that selects. Returns once the other shard has sent its fields. */
+static void delay_fetch(struct sim *sim)
+{
+    RUN_UNTIL(sim, pending_count(sim) == 1)
+    RUN_UNTIL(sim, pending_count(sim) == 2)
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, DELAY_MS);
+    sim_run_for(sim, 10);
+}
+
+TEST(search, a_late_page_restarts_only_if_one_of_its_keys_changes_before_the_fetch)
+{
+    struct sim *sim = begin_with_pages(7);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    for (uint32_t i = 0; i < 2; i++) {
+        sim_session_send(reader, LAST_PAGE);
+        delay_next_round(sim);
+        delay_fetch(sim);
+        run(writer, i == 0 ? "HSET d{c}0 f 1" : "HSET d{c} f 1");
+        run(writer, i == 0 ? "HSET d{p}1 f 1" : "HSET d{p} f 1");
+        EXPECT_TEXT(receive(reader), i == 0 ? PAGE_WITH("0") : PAGE_WITH("1"));
+        EXPECT_EQ(router_stats(sim)->conflict_count, i);
+    }
+    end_without_locks(sim);
+}
+
+TEST(search, a_late_page_is_fetched_from_its_cut_while_its_keys_change)
+{
+    struct sim *sim = begin_with_pages(8);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    sim_session_send(reader, LAST_PAGE);
+    for (uint32_t i = 1; i <= 2; i++) {
+        delay_next_round(sim);
+        run(writer, "HINCRBY d{p}1 f 1");
+        RUN_UNTIL(sim, router_stats(sim)->conflict_count == i)
+    }
+    delay_next_round(sim);
+    run(writer, "HSET d{c} f 1");
+    run(writer, "DEL d{p}");
+    EXPECT_TEXT(receive(reader), PAGE_WITH("0"));
+    EXPECT_EQ(router_stats(sim)->conflict_count, 2);
+    end_without_locks(sim);
+}
+
+TEST(search, a_change_that_only_the_vector_subquery_sees_is_a_conflict)
+{
+    struct sim *sim = begin(9);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    run(reader, "FT.CREATE i SCHEMA t TEXT v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2");
+    sim_run_for(sim, 100);
+    sim_session_send(reader, "FT.HYBRID i SEARCH fox VSIM @v $q PARAMS 2 q aa");
+    delay_next_round(sim);
+    run(writer, "HSET d{c} t fox");
+    run(writer, "HSET d{p} v ab");
+    EXPECT_TRUE(starts_with(receive(reader), "*8\r\n+total_results\r\n:2\r\n"));
     end_without_locks(sim);
 }
 

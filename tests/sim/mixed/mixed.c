@@ -187,6 +187,9 @@ static void set_up_cluster(struct mixed *mixed)
         buf_printf(&line, "CLIENT REPLY SKIP\r\nSELECT %u\r\n", i / 2);
         mixed_search_definition(mixed, i % 2 != 0, &line);
         (void)set_up(mixed, &line);
+        buf_printf(&line, "CLIENT REPLY SKIP\r\nSELECT %u\r\nFT.ALIASUPDATE %s docs", i / 2,
+                   i % 2 != 0 ? "unused" : "alias");
+        (void)set_up(mixed, &line);
     }
     buf_close(&line);
 }

@@ -210,7 +210,8 @@ static bool restarts_over_slow_links(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     /* The simulator's retention is so small that any compaction can drop a snapshot. */
-    const bool may_lose_snapshot = mixed_form_is(anomaly->op->parts, "ft.search ft.aggregate");
+    const bool may_lose_snapshot = mixed_form_is(anomaly->op->parts,
+                                                 "ft.search ft.aggregate ft.hybrid ft.tagvals");
     return mixed->features.links != LINKS_FAST &&
            (anomaly->op->causes.has_migration || may_lose_snapshot || mixed->features.has_drift);
 }

@@ -51,7 +51,7 @@ bool mixed_has_all_commands(void)
     CHECK(command_count() <= SIM_COMMANDS_MAX);
     for (uint32_t i = 0; i < command_count(); i++) {
         const struct command *command = command_at(i);
-        bool has_form = false;
+        bool has_form = mixed_search_has_variant(command);
         for (const struct form *form = forms; form < forms + FORM_COUNT; form++)
             has_form |= command_of(form) == command;
         if (!has_form) printf("%s needs a row in tests/sim/mixed/mixed_forms.def\n", command->name);
@@ -156,6 +156,7 @@ static void add_document(struct expansion *to)
     buf_printf(&text, "{\"id\": %u, \"tag\": \"%c\", \"n\": %u, \"text\": \"%s %s\", ", id,
                (char)('a' + bits % 3), mixed_below(mixed, 10), words[bits / 4 % 4],
                words[bits / 16 % 4]);
+    buf_printf(&text, "\"at\": \"%u,0\", ", bits % 5);
     buf_printf(&text, "\"v\": [%u, %u.5], \"on\": true, \"list\": [1, 2, 3], \"pad\": \"",
                bits / 64 % 8, bits / 512);
     pad(&text, id % 8 == 0 ? 700 : 0, id / 8);
@@ -303,12 +304,15 @@ void mixed_form_expand(struct mixed *mixed, struct mixed_part *part, const char 
         .mixed = mixed, .part = part, .key = key, .databases = 1u << part->database};
     CHECK(strlen(text) < sizeof words);
     choose_alternatives(mixed, text, words);
+    mixed_search_vary(mixed, part, words, sizeof words);
     part->command = command_find(slice_of(words, strcspn(words, " ")));
     CHECK(part->command != NULL);
     for (const char *word = words; *word != 0; word += strspn(word, " ")) {
         const size_t size = strcspn(word, " ");
         if (word[0] != '$' || size == 1 || word[1] == '.') { /* The latter two are JSON paths. */
             add(part, slice_of(word, size));
+        } else if (word[1] == '$') { /* It escapes a dollar sign. */
+            add(part, slice_of(word + 1, size - 1));
         } else if (strchr(name_letters, word[1]) != NULL || word[1] == 'K' || word[1] == 'D') {
             add_key(&to, word[1]);
         } else if (strchr("MVFQpsy", word[1]) != NULL) {

@@ -297,6 +297,9 @@ void mixed_sweep_close(struct mixed *mixed);
 /* Appends the command that creates the index `docs` or `hashes`. */
 void mixed_search_definition(const struct mixed *mixed, bool is_of_hashes, struct buf *line);
 const char *mixed_search_query(struct mixed *mixed, bool is_of_hashes);
+/* May replace the @words of a form with a related command that draws the same random numbers. */
+void mixed_search_vary(struct mixed *mixed, struct mixed_part *part, char *words, size_t size);
+bool mixed_search_has_variant(const struct command *command);
 /* Compares the @reply of the search @args with the reference. Adds to @hidden the keys that must have expired by
  * @end_ms for it to be correct. */
 bool mixed_search_is_right(struct mixed *mixed, const struct mixed_user *user,
