@@ -95,12 +95,12 @@ def prepare_go(name="go"):
         GOMODCACHE=os.path.join(BUILD, "go-modules"), GOTOOLCHAIN="local", CGO_ENABLED="0")
 
 
-def prepare_java(name="java"):
+def prepare_java(name="java", *options):
     need("mvn", "java", "javac")
     folder = fresh(name)
     run("mvn", "-q", "-B", f"-Dmaven.repo.local={BUILD}/maven", "dependency:copy-dependencies", "-DincludeScope=runtime",
         "-DoutputDirectory=jars", folder=folder)
-    run("javac", "-cp", "jars/*", *glob.glob("*.java", root_dir=folder), folder=folder)
+    run("javac", "-cp", "jars/*", "-d", ".", *options, *glob.glob("*.java", root_dir=folder), folder=folder)
 
 
 def prepare_c():
@@ -113,9 +113,9 @@ def prepare_go_beside(name):
     prepare_go(name)
 
 
-def prepare_java_beside(name, before):
+def prepare_java_beside(name, before, *options):
     prepare(before)  # Two runs of Maven must not fill one repository at the same time.
-    prepare_java(name)
+    prepare_java(name, *options)
 
 
 def prepare_sidekiq():
@@ -132,14 +132,16 @@ def prepare_laravel():
 
 
 # Large environments that CI does not use. The program that needs one installs it.
-ON_DEMAND = ("agent-frameworks", "llamaindex", "search-bench")
+PYTHON_ON_DEMAND = ("agent-frameworks", "llamaindex", "search-bench", "redis-py-5")
+ON_DEMAND = (*PYTHON_ON_DEMAND, "search-node", "om-spring")
 PREPARE = {"python": prepare_python, "node": prepare_node, "go": prepare_go, "java": prepare_java, "c": prepare_c,
            **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "web", "glide")},
-           **{name: partial(prepare_python_beside, name) for name in ("agents", *ON_DEMAND)},
-           **{name: partial(prepare_node, name) for name in ("locks-node", "bull", "socketio")},
+           **{name: partial(prepare_python_beside, name) for name in ("agents", *PYTHON_ON_DEMAND)},
+           **{name: partial(prepare_node, name) for name in ("locks-node", "bull", "socketio", "search-node")},
            **{name: partial(prepare_go_beside, name) for name in ("locks-go", "limits-go")},
            "spring": partial(prepare_java_beside, "spring", "java"),
            "redisson": partial(prepare_java_beside, "redisson", "spring"),
+           "om-spring": partial(prepare_java_beside, "om-spring", "redisson", "-parameters", "-proc:full"),
            "sidekiq": prepare_sidekiq, "laravel": prepare_laravel}
 
 
