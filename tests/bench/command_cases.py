@@ -8,6 +8,7 @@ about as it was. " ; " separates commands, and these placeholders are replaced:
     $m      the member with that rank         $e      the list element with that rank
     $v      a new value of 100 bytes          $whole  a value of n bytes
     $json   a document with n items           $dump   the reply to DUMP k
+    $cursor a cursor of the index `index`     $$      a dollar sign
 """
 
 import functools
@@ -308,14 +309,22 @@ JSON = Dataset("json", 20, lambda n: [["JSON.SET", "k", "$", document(n)]], [
 
 CREATE_INDEX = "FT.CREATE new PREFIX 1 none: SCHEMA tag TAG"
 SEARCH = Dataset("search", 100, lambda n: [
-    ["FT.CREATE", "index", "SCHEMA", "tag", "TAG", "price", "NUMERIC", "body", "TEXT"],
-    *(["HSET", member(at), "tag", f"t{at}", "price", at, "body", f"common word{at}"] for at in range(n)),
+    ["FT.CREATE", "index", "SCHEMA", "tag", "TAG", "price", "NUMERIC", "body", "TEXT",
+     "v", "VECTOR", "FLAT", 6, "TYPE", "INT8", "DIM", 2, "DISTANCE_METRIC", "L2"],
+    *(["HSET", member(at), "tag", f"t{at}", "price", at, "body", f"common word{at}", "v", f"{at % 100:02}"]
+      for at in range(n)),
 ], [
     *each(read, "FT.SEARCH index @tag:{t$r} | FT.SEARCH index '@price:[$r $r]' | FT.SEARCH index 'common word$r'"),
     *each(read, "FT.INFO index | FT._LIST"),
     *each(read_all, "FT.SEARCH index common SORTBY price | FT.AGGREGATE index * GROUPBY 1 @tag REDUCE COUNT 0"),
     write("HSET $m price $u"), write(CREATE_INDEX, after="FT.DROPINDEX new", is_single=True),
     write("FT.DROPINDEX new", before=CREATE_INDEX, is_single=True),
+    write("FT.ALTER new SCHEMA ADD price NUMERIC", before=CREATE_INDEX, after="FT.DROPINDEX new", is_single=True),
+    write("FT.ALIASADD alias index", after="FT.ALIASDEL alias", is_single=True),
+    write("FT.ALIASDEL alias", before="FT.ALIASADD alias index", is_single=True),
+    write("FT.ALIASUPDATE current index", is_single=True),
+    read("FT.CURSOR READ index $cursor", is_single=True),
+    *each(read_all, "FT.TAGVALS index tag | FT.HYBRID index SEARCH common VSIM @v $$q PARAMS 2 q ab"),
 ])
 
 DATASETS = [KEYS, STRING, TEXTS, BITMAP, HYPERLOGLOG, HASH, EXPIRING_HASH, LARGE_FIELD, LIST, OLD_LIST, OLD_LIST_WITH_GAP, SET,

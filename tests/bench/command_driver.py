@@ -113,16 +113,19 @@ class Target:
 
     def expand(self, template: str, serials: list[int]) -> list[Command]:
         """Replaces the placeholders, once for each of the serial numbers."""
-        values: dict[str, object] = {"n": self.size}
+        values: dict[str, object] = {"n": self.size, "$": "$"}
         if "$whole" in template:
             values["whole"] = text(self.size)
         if "$json" in template:
             values["json"] = document(self.size)
+        if "$cursor" in template:
+            reply = self.send([["FT.AGGREGATE", "index", "*", "WITHCURSOR", "COUNT", 10]])
+            values["cursor"] = int(reply.rpartition(b":")[2])
         if "$dump" in template:
             values["dump"] = self.send([["DUMP", "k"]]).partition(b"\r\n")[2][:-2].decode("latin-1")
 
         commands: list[Command] = []
-        substitute = functools.partial(re.compile(r"\$([a-z]+)").sub, lambda name: str(values[name[1]]))
+        substitute = functools.partial(re.compile(r"\$([a-z]+|\$)").sub, lambda name: str(values[name[1]]))
         for at, serial in enumerate(serials if template else ()):
             rank = self.size * (2 * at + 1) // (2 * len(serials))
             values.update(i=at, u=serial, r=rank, m=member(rank), e=text(100, rank), v=text(100, -serial))

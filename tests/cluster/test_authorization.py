@@ -34,6 +34,9 @@ UNDECLARED = [call.split() for call in """
     SORT r:names BY nosort GET other:* STORE rw:copy, LRANGE rw:copy 0 -1, INFO everything,
     FT.SEARCH all * LIMIT 0 100, FT.AGGREGATE all * LOAD *, FT.AGGREGATE all * GROUPBY 1 @x, FT.INFO all,
     FT.DROPINDEX all DD, FT.CREATE mine PREFIX 1 other: SCHEMA x TAG, FT.SEARCH mine *,
+    FT.TAGVALS all x, FT.HYBRID all SEARCH * VSIM @v $q LOAD 2 @x @__key PARAMS 2 q ab, FT.AGGREGATE all * LOAD * WITHCURSOR,
+    FT.ALTER all SCHEMA ADD y TAG, FT.ALIASADD mine all, FT.ALIASUPDATE mine all, FT.ALIASDEL alias,
+    FT.SEARCH alias * LIMIT 0 100, FT.DROPINDEX alias DD, FT.CREATE alias PREFIX 1 r: SCHEMA x TAG,
     CLUSTER GETKEYSINSLOT 15495 100""".split(",")]
 INTERNAL_ARGUMENTS = [(), ("all",), ("", 0, 2, "GET", "r:string"), ("SETUSER", "x", "on"), tuple(range(7))]
 # After these, requests and replies no longer correspond.
@@ -88,11 +91,12 @@ def fill(client):
     for prefix, kind in itertools.product(("r", "w", "other"), MAKERS):
         client.call(*MAKERS[kind].format(f"{prefix}:{kind}", "public" if prefix == "r" else SECRET).split())
     for key in (*spread(f"other:{SECRET}"), f"other:{{a}}{SECRET}"):
-        client.call("HSET", key, "x", SECRET)
+        client.call("HSET", key, "x", SECRET, "v", "ab")
     client.call("HSET", f"other:unfit{SECRET}", "n", SECRET)
     client.pipeline([("HSET", key, "x", "document") for key in DOCUMENTS] + [("SET", key, "own") for key in OWN])
     client.call("RPUSH", "r:names", "string")
-    client.call(*"FT.CREATE all SCHEMA x TAG n NUMERIC".split())
+    client.call(*"FT.CREATE all SCHEMA x TAG n NUMERIC v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2".split())
+    client.call("FT.ALIASADD", "alias", "all")
 
 
 class Authorization(unittest.TestCase):
@@ -141,7 +145,8 @@ class Authorization(unittest.TestCase):
         for database in SPLIT, MOVED, HOME:
             self.admin.call("SELECT", database)
             keys = sorted(key for key in self.admin.call("KEYS", "*") if not key.startswith(b"rw:"))
-            state += [keys, self.admin.call("FT._LIST")]
+            info = self.admin.call("FT.INFO", "all")
+            state += [keys, self.admin.call("FT._LIST"), *(info[info.index(name) + 1] for name in ("attributes", "aliases"))]
             state += self.admin.pipeline([(name, key) for key in keys for name in ("DUMP", "PTTL")])
         return state
 
