@@ -4,6 +4,7 @@
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/engine/shard.h"
+#include "node/search/search_open.h"
 #include "node/search/search_page.h"
 #include "node/search/search_result.h"
 #include "node/server/session/user.h"
@@ -98,6 +99,9 @@ void cmd_search_shard_delete(struct eval *eval)
     struct search search;
     if (eval->write_set == NULL) task_fail(eval, "ERR syntax error");
     if (!search_open(&search, eval, eval->selected, eval->args[1])) task_fail(eval, search.error);
+    /* If the index has just been dropped, its name may be an alias of another. */
+    if (!slice_equal(schema_key_name(search.key), eval->args[1]))
+        task_fail(eval, SEARCH_UNKNOWN_DROP_TEXT);
     search_acquire(&search);
     search_delete_documents(&search);
     search_release(&search);

@@ -206,6 +206,8 @@ void planner_search_drop(struct planner *planner)
     const struct slice name = schema_key_name(key);
     if (!search_open(&search, planner->job, part->selected, name))
         task_fail(planner->job, search.error);
+    if (!slice_equal(schema_key_name(search.key), name))
+        task_fail(planner->job, SEARCH_UNKNOWN_DROP_TEXT);
     if (!lock_when_built(planner, &search)) return;
     TWOPC_EACH(shard, planner->shards) {
         planner_add_text(planner, SEARCH_SHARD_DELETE);
