@@ -201,7 +201,7 @@ static void put_rank(const struct search *search, const struct search_row *row, 
 {
     const bool is_knn = search->request.query.vector != NULL;
     const struct cell rank = cell_number(is_knn ? row->distance : -row->score);
-    if (is_knn || search->request.needs_scores)
+    if (is_knn || search->request.with_scores)
         cell_put_sort_key(&search->context, &rank, false, out);
 }
 

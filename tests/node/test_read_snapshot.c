@@ -312,7 +312,7 @@ TEST(read_snapshot, a_search_finds_and_scores_the_documents_of_its_snapshot)
         "ft.search i all withscores limit 0 700",
         "ft.search i 'word1*|word22|\"all word33\"|*5' withscores limit 0 700",
         "ft.search i '@g:{0|2} -@n:[100 200]' sortby n limit 0 700",
-        "ft.aggregate i * groupby 1 @g reduce sum 1 @n as s"};
+        "ft.aggregate i * load 1 @absent groupby 2 @g @absent reduce sum 1 @n as s"};
     for (uint32_t i = 0; i < 3 * sizeof searches / sizeof searches[0]; i++) {
         char read[256];
         char *expected[3];
