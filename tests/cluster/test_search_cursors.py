@@ -60,6 +60,21 @@ class Cases:
                 self.assertEqual([b"1", [[COUNT, [b"n", b"4"]], cursor], b"2", "OK"], replies[:4])
                 self.assertEqual("Cursor does not exist", str(replies[4]))
 
+    def test_large_rows_come_in_smaller_batches(self):
+        clients = next(self.databases())
+        clients[0].pipeline([("HSET", f"a:{n}", "text", bytes(300_000)) for n in range(COUNT)])
+        self.addCleanup(clients[0].call, "FT.DROPINDEX", "a", "DD")
+        reply = clients[2].call(*"FT.AGGREGATE a * LOAD 2 @n @text SORTBY 1 @n LIMIT 0 100 WITHCURSOR".split())
+        self.assertEqual(14, len(reply[0][1:]), "a batch ends at 4 MiB")
+        self.assertEqual(list(range(COUNT)), self.read_all(reply, clients))
+
+    def test_clients_may_leave_during_a_read(self):
+        clients = next(self.databases())
+        for node in self.cluster.nodes * 10:
+            with node.client(PATIENCE) as leaver:
+                leaver.send_raw(leaver.encode(("FT.CURSOR", "READ", "a", clients[0].call(*OPEN)[1])) * 8)
+        self.assertEqual(list(range(COUNT)), self.read_all(clients[0].call(*OPEN), clients))
+
     def test_an_id_that_was_never_issued_is_not_found(self):
         for node, cursor in itertools.product(self.cluster.nodes, (0, -1, 1, 63, 64, 65, 127, 128, 2047, 2**63 - 1)):
             self.assertRaisesRegex(ReplyError, "^Cursor not found$", node.call, "FT.CURSOR", "READ", "a", cursor, timeout=PATIENCE)

@@ -166,3 +166,18 @@ TEST(search_definitions, an_index_keeps_the_version_that_was_requested)
     EXPECT_HAS(ask("FT.INFO j"), "stemming 1");
     fixture_close(&node);
 }
+
+TEST(search_definitions, without_the_write_category_a_user_only_searches)
+{
+    open_with_two_indexes();
+    ask("FT.ALIASADD i b");
+    ask("ACL SETUSER u on nopass ~* +@search -@write");
+    EXPECT_TEXT(ask("AUTH u any"), "OK");
+    EXPECT_HAS(ask("FT.CREATE c SCHEMA n NUMERIC"), "NOPERM");
+    EXPECT_HAS(ask("FT.ALTER b SCHEMA ADD t TAG"), "NOPERM");
+    EXPECT_HAS(ask("FT.ALIASUPDATE i a"), "NOPERM");
+    EXPECT_HAS(ask("FT.DROPINDEX b"), "NOPERM");
+    EXPECT_TEXT(ask("FT.CURSOR READ b 1"), "Cursor not found");
+    EXPECT_TEXT(find("*"), "1 b:1");
+    fixture_close(&node);
+}
