@@ -287,8 +287,8 @@ def benchmarks() -> Iterator[tuple[str, Step]]:
         "collections": "collections --quick",
         "undo": "undo --keys 20000 --rounds 1 --no-goal",
         "longrun": "longrun --quick",
-        # The fourth row needs PostgreSQL, which deploy/deps does not install.
-        "search": "search --quick --rows knn,tag,json",
+        # Other rows need cgroups, release 0.4, or PostgreSQL, which deploy/deps does not install.
+        "search": "search --quick --rows knn,hnsw,restart,tag,json",
     }.items():
         python = [sys.executable] if name == "search" else []
         yield "bench-smoke", step(Kind.APART, f"{name}-smoke", 900, "release", *python, *f"tests/bench/{words}".split())
