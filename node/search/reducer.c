@@ -1,6 +1,7 @@
 #include "node/search/reducer.h"
 
 #include <math.h>
+#include <stdio.h>
 
 #include "node/engine/shard.h"
 #include "node/search/binned_sum.h"
@@ -39,6 +40,15 @@ static void add_number(const struct reducer *reducer, struct moments *moments, d
     if (sum_count_of(reducer) > 1) binned_sum_add_product(&moments->sums[1], number, number);
 }
 
+/* To the 12 digits that Redis returns. */
+static double shorten(double number)
+{
+    char room[CELL_TEXT_SIZE];
+    (void)snprintf(room, sizeof room, "%.12g", number);
+    const struct cell text = cell_text(slice_text(room));
+    return cell_as_number(&text);
+}
+
 /* The sum of squares minus the squared sum cancels most digits, so it is computed with twice the precision. */
 static double deviation_of(const struct moments *moments)
 {
@@ -59,7 +69,7 @@ static double result_of_moments(const struct reducer *reducer, const struct mome
 {
     if (reducer->function == REDUCER_COUNT) return (double)moments->count;
     if (reducer->function == REDUCER_SUM) return binned_sum_value(moments->sums);
-    if (reducer->function == REDUCER_STDDEV) return deviation_of(moments);
+    if (reducer->function == REDUCER_STDDEV) return shorten(deviation_of(moments));
     if (moments->count == 0) return NAN;
     if (reducer->function == REDUCER_AVG)
         return binned_sum_value(moments->sums) / (double)moments->count;

@@ -104,8 +104,9 @@ static void reply_search(const struct search_rows *rows, struct buf *out, int pr
     }
 }
 
-static void reply_hybrid(const struct search_rows *rows, struct buf *out, int protocol)
+static void reply_hybrid(const struct search_result *result, struct buf *out, int protocol)
 {
+    const struct search_rows *rows = &result->rows;
     const struct aggregate_table table = run_pipeline(rows);
     resp_put_map(out, 4, protocol);
     resp_put_simple(out, "total_results");
@@ -119,7 +120,7 @@ static void reply_hybrid(const struct search_rows *rows, struct buf *out, int pr
     resp_put_simple(out, "warnings");
     resp_put_array(out, 0);
     resp_put_simple(out, "execution_time");
-    score_reply(out, 0, protocol);
+    score_reply(out, search_result_elapsed_ms(result), protocol);
 }
 
 static void reply_tagvals(const struct search_rows *rows, struct buf *out, int protocol)
@@ -143,7 +144,7 @@ void search_result_reply(const struct search_result *result, struct eval *comman
     struct buf *whole = cursor->is_requested ? task_buf(rows->eval) : out;
     switch (rows->request->command) {
     case SEARCH_FT_AGGREGATE: reply_aggregate(rows, whole, command->protocol); break;
-    case SEARCH_FT_HYBRID: reply_hybrid(rows, whole, command->protocol); break;
+    case SEARCH_FT_HYBRID: reply_hybrid(result, whole, command->protocol); break;
     case SEARCH_FT_TAGVALS: reply_tagvals(rows, whole, command->protocol); break;
     default: reply_search(rows, whole, command->protocol); break;
     }

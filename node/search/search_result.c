@@ -5,10 +5,23 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/shard.h"
 #include "node/search/aggregate_groups.h"
+#include "node/server/util/context.h"
 
 /* Sending the fields of as many rows as fit in one slice, most of them in vain, is cheaper than another round. */
 #define EAGER_ROW_UNITS 64u
 #define EAGER_SIZE_MAX (256u * KIB)
+
+static uint64_t clock_ns(const struct search *search)
+{
+    const struct net *net = search->eval->core->net;
+    return net->clock_ns != NULL ? net->clock_ns(net->context) : 0;
+}
+
+double search_result_elapsed_ms(const struct search_result *result)
+{
+    return (double)result->earlier_ms +
+           (double)(clock_ns(result->search) - result->opened_ns) / 1e6;
+}
 
 void search_result_open(struct search_result *result, struct search *search)
 {
@@ -16,6 +29,7 @@ void search_result_open(struct search_result *result, struct search *search)
     *result = (struct search_result){.search = search};
     search_rows_open(&result->rows, search->eval, &search->request);
     if (hybrid == NULL) return;
+    result->opened_ns = clock_ns(search);
     search_rows_open(&result->text, search->eval, &hybrid->text);
     search_rows_open(&result->nearest, search->eval, &hybrid->nearest);
 }

@@ -14,7 +14,9 @@ struct search_result {
     struct search *search;
     struct search_rows rows;
     struct search_rows text,
-        nearest; /* The subqueries of FT.HYBRID, from which the rows are fused. */
+        nearest;         /* The subqueries of FT.HYBRID, from which the rows are fused. */
+    uint64_t opened_ns;  /* Only for FT.HYBRID. */
+    uint64_t earlier_ms; /* How long the command had run by then. */
 };
 
 void search_result_open(struct search_result *result, struct search *search);
@@ -28,6 +30,9 @@ void search_result_merge(struct search_result *result, uint64_t shard, struct sl
 
 /* Leaves the rows of the page. */
 void search_result_finish(struct search_result *result);
+
+/* The execution time that FT.HYBRID reports. */
+double search_result_elapsed_ms(const struct search_result *result);
 
 /* search_reply.c: appends the reply to the client's @command. Nothing may pause or restart the task afterwards. */
 void search_result_reply(const struct search_result *result, struct eval *command, struct buf *out);

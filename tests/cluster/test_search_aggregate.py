@@ -51,7 +51,10 @@ class Aggregation(unittest.TestCase):
         """The reply, which is the same in both databases, and in a transaction, which takes locks."""
         replies = [client.call(*line.split()) for client in self.clients]
         replies += [client.pipeline([("MULTI",), line.split(), ("EXEC",)])[2][0] for client in self.clients]
-        for reply in replies[1:]:
+        for reply in replies:
+            if line.startswith("FT.HYBRID"):
+                self.assertGreater(float(reply.pop()), 0)
+                self.assertEqual("execution_time", reply.pop())
             self.assertEqual(replies[0], reply, line)
         return decoded(replies[0])
 
@@ -67,7 +70,7 @@ class Aggregation(unittest.TestCase):
             for tag, *numbers, deviation, distinct, sample in (row[1::2] for row in rows):
                 xs = [d["x"] for d in self.documents.values() if d["n"] >= low and d["sold"] and tag in d["tag"]]
                 self.assertEqual([function(xs) for function in reducers.values()], list(map(float, numbers)))
-                self.assertAlmostEqual(1, float(deviation) / statistics.stdev(xs), 14)
+                self.assertEqual(float(f"{statistics.stdev(xs):.12g}"), float(deviation))
                 self.assertEqual(sorted(xs), list(map(float, distinct)))
                 self.assertEqual(min(5, len(xs)), len(set(sample) & set(distinct)))
         estimate = self.ask("FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT_DISTINCTISH 1 x")[1][1]

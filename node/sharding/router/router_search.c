@@ -370,6 +370,7 @@ static void merge_rows(struct eval *eval)
 
     search_start_timer(&search);
     search_result_open(&result, &search);
+    result.earlier_ms = eval->core->now_ms - eval->session->head.task.restart->promoted_ms;
     const uint64_t work_ns = read_replies(client, &result);
     const uint64_t missing = search_page_missing(&result.rows);
     if (missing == 0) {
