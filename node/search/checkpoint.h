@@ -15,6 +15,7 @@
 #define CHECKPOINT_SUFFIX ".search"
 #define CHECKPOINT_NAME_SIZE 48u
 
+struct core;
 struct indexer;
 struct indexer_index;
 
@@ -79,6 +80,8 @@ void checkpoint_tick(struct indexer *indexer);
 void checkpoint_turn(struct indexer *indexer);
 /* Has the file of @index removed, unless a successor loads it. */
 void checkpoint_discard(struct indexer *indexer, struct indexer_index *index);
+/* True while a stopping node should wait for a checkpoint. */
+bool checkpoint_delays_stop(struct core *core);
 void checkpoint_close_writer(struct indexer *indexer);
 
 #endif

@@ -9,6 +9,7 @@
 #define VERSION                                                                                    \
     1u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
 #define CHECKSUM_SIZE 8u
+#define PREFETCH_COUNT 1024u
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
@@ -53,16 +54,19 @@ static bool is_numbered(const struct checkpoint_stream *stream, const struct sea
     return term_at(stream, term->number) == term;
 }
 
-void checkpoint_number_terms(struct checkpoint_stream *stream,
+/* Returns the first of the new numbers. */
+static uint32_t number_terms(struct checkpoint_stream *stream,
                              const struct search_document *document)
 {
     const struct search_occurrence *occurrences = search_occurrences_of(document);
+    const uint32_t first = (uint32_t)(stream->terms.size / sizeof(void *)) + 1;
     for (uint32_t i = 0; i < document->occurrence_count; i++) {
         struct search_term *term = occurrences[i].term;
         if (term == NULL || is_numbered(stream, term)) continue;
         buf_append(&stream->terms, &term, sizeof(void *));
         term->number = (uint32_t)(stream->terms.size / sizeof(void *));
     }
+    return first;
 }
 
 /* ---- documents ------------------------------------------------------------------------------- */
@@ -93,9 +97,11 @@ void checkpoint_encode(struct checkpoint_stream *stream, const struct search_doc
     }
     if (out->size - begin > CHECKPOINT_DOCUMENT_SIZE_MAX) {
         out->size = begin;
-    } else {
-        checkpoint_number_terms(stream, document);
+        return;
     }
+    for (uint32_t number = number_terms(stream, document); term_at(stream, number) != NULL;
+         number++)
+        buf_u32(out, term_at(stream, number)->count);
 }
 
 /* Queries read the data of a value without bounds checks. @end is where that of the previous one ends. */
@@ -117,11 +123,15 @@ static bool has_valid_data(const struct schema_field *field, const struct search
 static bool decode_occurrence(const struct checkpoint_stream *stream, const struct schema *schema,
                               uint32_t field, struct reader *reader, struct search_draft *draft)
 {
-    const uint32_t number = reader_u32(reader);
+    if (reader->end - reader->at < (ptrdiff_t)sizeof(uint32_t)) return false;
+    const uint32_t number = get_u32(reader->at);
+    reader->at += sizeof number;
     if (number < CHECKPOINT_NEW_TERM) {
-        struct search_term *term = term_at(stream, number);
+        const struct search_term *term = term_at(stream, number);
         search_draft_add_known(draft, term);
-        return !reader->bad && (term != NULL ? term->bytes[0] == field + 1 : number == 0);
+        if (term == NULL) return number == 0;
+        __builtin_prefetch(term->postings + term->count - 1);
+        return term->bytes[0] == field + 1;
     }
     const uint32_t size = number - CHECKPOINT_NEW_TERM;
     const bool is_number = schema->fields[field].kind == SCHEMA_NUMERIC ||
@@ -134,6 +144,26 @@ static bool decode_occurrence(const struct checkpoint_stream *stream, const stru
     buf_u16(&draft->terms, (uint16_t)size);
     buf_append(&draft->terms, bytes.data, size);
     return true;
+}
+
+/* Loading is bound by cache misses on the terms, so this requests those of the next document. */
+static NOINLINE void prefetch_terms(const struct checkpoint_stream *stream, struct reader reader)
+{
+    (void)reader_sized(&reader);
+    const struct slice head = reader_sized(&reader);
+    if (reader.bad || head.size < sizeof(struct search_document)) return;
+    const uint32_t count = get_u32(head.data + offsetof(struct search_document, occurrence_count));
+    const uint64_t size = (uint64_t)(reader.end - reader.at);
+    for (uint64_t i = 0, at = 0; i < count && i < PREFETCH_COUNT && at + sizeof count <= size;
+         i++) {
+        const uint32_t number = get_u32(reader.at + at);
+        const struct search_term *term = term_at(stream, number);
+        at += sizeof number + (number >= CHECKPOINT_NEW_TERM ? number - CHECKPOINT_NEW_TERM : 0);
+        if (term == NULL) continue;
+        __builtin_prefetch(term);
+        __builtin_prefetch(term->bytes);
+    }
+    __asm__ volatile(""); /* gcc would remove the calls of a function that only prefetches. */
 }
 
 bool checkpoint_decode(const struct checkpoint_stream *stream, const struct schema *schema,
@@ -166,4 +196,18 @@ bool checkpoint_decode(const struct checkpoint_stream *stream, const struct sche
         }
     }
     return count == draft->head->occurrence_count;
+}
+
+void checkpoint_decode_counts(struct checkpoint_stream *stream, struct search_index *index,
+                              const struct search_document *document, struct reader *reader,
+                              uint64_t room)
+{
+    for (uint32_t number = number_terms(stream, document); term_at(stream, number) != NULL;
+         number++) {
+        const uint32_t count = reader_u32(reader);
+        if (count * sizeof(void *) > room) continue;
+        room -= count * sizeof(void *);
+        search_term_reserve(index, term_at(stream, number), count);
+    }
+    prefetch_terms(stream, *reader);
 }

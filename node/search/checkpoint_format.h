@@ -1,8 +1,9 @@
 /* checkpoint_format.h - the contents of an index checkpoint (checkpoint.h): a series of documents, in chunks.
  *
  *   chunk        u64 checksum of the rest, seeded with that of the previous chunk   u32 size   documents
- *   document     sized key   the head, values and data as in memory, sized   an occurrence...
+ *   document     sized key   the head, values and data as in memory, sized   an occurrence...   counts
  *   occurrence   u32: 0 for a gap, the number of a term from 1 on, or CHECKPOINT_NEW_TERM + its size, and its bytes
+ *   counts       for each distinct new term, the u32 number of its documents, to allocate its postings once
  *
  * New terms get their numbers at the end of their document. Every prefix of the chunks is valid. The layout follows
  * that in memory, so the first checksum is seeded with the build, and no other build accepts the file. */
@@ -33,11 +34,12 @@ bool checkpoint_verify(struct checkpoint_stream *stream, struct slice chunk);
 /* Appends @document, unless it is too large to be encoded without a pause. */
 void checkpoint_encode(struct checkpoint_stream *stream, const struct search_document *document,
                        struct buf *out);
-/* Consumes one document. False if it is malformed. No numbered term may have left the index. */
+/* Consumes one document, up to its counts. False if it is malformed. No numbered term may have left the index. */
 bool checkpoint_decode(const struct checkpoint_stream *stream, const struct schema *schema,
                        struct reader *reader, struct slice *key, struct search_draft *draft);
-/* Call with the @document that a decoded draft has become. */
-void checkpoint_number_terms(struct checkpoint_stream *stream,
-                             const struct search_document *document);
+/* Consumes the counts of the @document that a decoded draft has become. Allocates at most @room bytes of postings. */
+void checkpoint_decode_counts(struct checkpoint_stream *stream, struct search_index *index,
+                              const struct search_document *document, struct reader *reader,
+                              uint64_t room);
 
 #endif

@@ -7,7 +7,8 @@
 #include "storage/base/mem.h"
 #include "storage/store_past.h"
 
-#define CHUNK_SIZE_MAX (DISK_UNSYNCED_MAX + CHECKPOINT_DOCUMENT_SIZE_MAX)
+#define CHUNK_SIZE_MAX (DISK_UNSYNCED_MAX + 2 * CHECKPOINT_DOCUMENT_SIZE_MAX)
+#define SPLITS_PER_DOCUMENT 8u
 #define CORRUPT_TEXT "the rest is corrupt, or from another build"
 
 static void request(const struct indexer *indexer, struct checkpoint_file *file, uint64_t size)
@@ -100,8 +101,13 @@ static void load_document(struct indexer *indexer, struct indexer_index *index, 
         search_index_queue_entry(contents, entry);
     contents->revision = store_newest_revision(store);
     search_index_put(&indexer->context, contents, entry, &indexer->draft, false);
-    checkpoint_number_terms(&index->checkpoint.loading->stream,
-                            contents->slots[entry->slot].document);
+    checkpoint_decode_counts(&index->checkpoint.loading->stream, contents,
+                             contents->slots[entry->slot].document, &index->checkpoint.rest,
+                             indexer->core->shard->memory.reserve_size);
+    /* Splitting a bucket is cheap while most are empty. */
+    for (uint32_t i = 0; i < SPLITS_PER_DOCUMENT && contents->entries.used < index->expected_count;
+         i++)
+        hashtable_split(&contents->entries);
 }
 
 void checkpoint_load_step(struct indexer *indexer, struct indexer_index *index)

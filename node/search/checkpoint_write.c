@@ -209,7 +209,7 @@ void checkpoint_tick(struct indexer *indexer)
     }
 }
 
-bool indexer_delays_stop(struct core *core)
+bool checkpoint_delays_stop(struct core *core)
 {
     if (core->indexer == NULL || core->indexer->writer.index == NULL) return false;
     struct checkpoint_writer *writer = &core->indexer->writer;

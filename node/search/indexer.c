@@ -60,6 +60,34 @@ static void end_document(struct indexer *indexer)
     }
 }
 
+/* The number of keys with the prefixes of @index, of any type. Those with several count several times. */
+static uint64_t count_keys(const struct indexer *indexer, const struct indexer_index *index)
+{
+    const struct schema *schema = &index->contents.schema;
+    const struct keydir *keys = store_keydir(indexer->core->shard->store,
+                                             space_of_keys(index->stored));
+    struct buf end = {0};
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < schema->prefix_count; i++) {
+        const struct slice prefix = schema->prefixes[i];
+        end.size = 0;
+        buf_append(&end, prefix.data, prefix.size);
+        while (end.size > 0 && ++end.data[end.size - 1] == 0) end.size--;
+        count += end.size > 0 ? keydir_rank(keys, buf_slice(&end)) : keydir_count(keys);
+        count -= prefix.size > 0 ? keydir_rank(keys, prefix)
+                                 : keydir_count(keys) - keydir_visible(keys);
+    }
+    buf_close(&end);
+    return count;
+}
+
+/* Without a backlog, each entry is that of an existing key. After a checkpoint, there may be no others. */
+static bool has_all_keys(const struct indexer *indexer, const struct indexer_index *index)
+{
+    return index->checkpoint.exists && index->contents.queue_head == NULL &&
+           index->contents.slot_count == count_keys(indexer, index);
+}
+
 /* Queues the next few existing keys. */
 static void scan(struct indexer *indexer, struct indexer_index *index)
 {
@@ -67,6 +95,10 @@ static void scan(struct indexer *indexer, struct indexer_index *index)
     CHECK(index->is_building);
     CHECK(index->prefix < schema->prefix_count);
 
+    if (has_all_keys(indexer, index)) {
+        index->prefix = schema->prefix_count;
+        return;
+    }
     const struct slice prefix = schema->prefixes[index->prefix];
     struct keydir_cursor cursor;
     const struct keydir_entry *entry = keydir_seek(
@@ -312,14 +344,6 @@ static bool free_some(struct indexer *indexer, struct indexer_index *index, uint
     return true;
 }
 
-static uint64_t count_keys(const struct keydir *keys, struct slice prefix, struct buf *end)
-{
-    end->size = 0;
-    buf_append(end, prefix.data, prefix.size);
-    memset(buf_extend(end, 8), 0xFF, 8);
-    return keydir_rank(keys, buf_slice(end)) - (prefix.size > 0 ? keydir_rank(keys, prefix) : 0);
-}
-
 /* A forced recovery can reuse revisions, and changes the cluster id. */
 static uint64_t id_of(const struct core *core, const struct indexer_index *index)
 {
@@ -351,10 +375,7 @@ static struct indexer_index *add(struct indexer *indexer, struct slice key, stru
         return NULL;
     }
     index->scope = indexer_scope(index);
-    const struct keydir *keys = store_keydir(shard->store, space_of_keys(index->stored));
-    for (uint32_t i = 0; i < schema->prefix_count; i++)
-        index->expected_count += count_keys(keys, schema->prefixes[i], &index->next_key);
-    index->next_key.size = 0;
+    index->expected_count = count_keys(indexer, index);
     if (!store_changes(shard->store)->rebuild.has_caught_up) checkpoint_begin_load(indexer, index);
     return index;
 }

@@ -71,8 +71,6 @@ struct indexer_index {
 void indexer_turn(struct core *core);
 /* Call periodically. */
 void indexer_tick(struct core *core);
-/* True while a stopping node should wait for a checkpoint. */
-bool indexer_delays_stop(struct core *core);
 /* indexer_turn() for a command that needs an index now, at most once per iteration. Not for jobs. */
 void indexer_catch_up(struct core *core);
 /* Returns the state of the rebuild. Call in every iteration until store_changes.rebuild.is_done. */

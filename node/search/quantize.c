@@ -13,7 +13,6 @@
 #define ELEMENT_MIN 1e-12f
 #define ELEMENT_MAX 1e15f
 #define ROUNDER 0x1.8p23f /* Adding this to a small float rounds it to an integer. */
-#define INLINE static inline __attribute__((always_inline))
 
 /* ---- encoding: the inner loops have a fixed length, so that the compiler vectorizes them ------ */
 
@@ -26,7 +25,8 @@ static const float *group_at(const float *vector, uint32_t dimensions, uint32_t 
     return memcpy(room, vector + at, (dimensions - at) * sizeof *room);
 }
 
-static float largest_element(const float *vector, uint32_t dimensions)
+static inline __attribute__((always_inline)) float largest_element(const float *vector,
+                                                                   uint32_t dimensions)
 {
     float room[QUANTIZE_GROUP];
     float lanes[QUANTIZE_GROUP] = {0};
@@ -47,7 +47,8 @@ static float root_of_sum(const float squares[QUANTIZE_GROUP])
     return sqrtf(sum);
 }
 
-void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized *out)
+static inline __attribute__((always_inline)) void encode(const float *vector, uint32_t dimensions,
+                                                         struct quantized *out)
 {
     const float largest = largest_element(vector, dimensions);
     if (largest < ELEMENT_MIN || largest > ELEMENT_MAX) {
@@ -76,6 +77,25 @@ void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized 
     out->scale = scale;
     out->error = root_of_sum(errors);
     out->length = root_of_sum(squares);
+}
+
+#if defined(__x86_64__)
+__attribute__((target("avx2"))) static void
+encode_with_avx2(const float *vector, uint32_t dimensions, struct quantized *out)
+{
+    encode(vector, dimensions, out);
+}
+#endif
+
+void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized *out)
+{
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2")) {
+        encode_with_avx2(vector, dimensions, out);
+        return;
+    }
+#endif
+    encode(vector, dimensions, out);
 }
 
 void quantize_binary(const float *vector, const float *center, uint32_t dimensions, uint64_t *words)
@@ -160,24 +180,28 @@ bool quantize_is_beyond(const struct vector_format *format, const struct quantiz
 
 /* ---- binary codes ---------------------------------------------------------------------------- */
 
-INLINE uint32_t count_differences(const uint64_t *a, const uint64_t *b, uint32_t word_count)
+static inline __attribute__((always_inline)) uint32_t
+count_differences(const uint64_t *a, const uint64_t *b, uint32_t word_count)
 {
     uint32_t count = 0;
-    uint64_t at = 0;
 #if defined(__aarch64__)
     uint16x8_t sums = vdupq_n_u16(0);
-    for (; at + 2 <= word_count; at += 2)
+    for (uint64_t at = 0; at < word_count; at += 2)
         sums = vpadalq_u8(
             sums, vcntq_u8(vreinterpretq_u8_u64(veorq_u64(vld1q_u64(a + at), vld1q_u64(b + at)))));
     count = vaddvq_u16(sums);
+#else
+    for (uint64_t at = 0; at < word_count; at += 2)
+        count += (uint32_t)(__builtin_popcountll(a[at] ^ b[at]) +
+                            __builtin_popcountll(a[at + 1] ^ b[at + 1]));
 #endif
-#pragma GCC unroll 8
-    for (; at < word_count; at++) count += (uint32_t)__builtin_popcountll(a[at] ^ b[at]);
     return count;
 }
 
-INLINE void hamming(const uint64_t *query, uint32_t word_count, const uint64_t *rows,
-                    uint32_t count, uint16_t *distances, const uint64_t *next)
+static inline __attribute__((always_inline)) void hamming(const uint64_t *query,
+                                                          uint32_t word_count, const uint64_t *rows,
+                                                          uint32_t count, uint16_t *distances,
+                                                          const uint64_t *next)
 {
     for (uint64_t row = 0; row < count; row++) {
         __builtin_prefetch(next + row * word_count);

@@ -29,9 +29,10 @@ void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized 
 bool quantize_is_beyond(const struct vector_format *format, const struct quantized *a,
                         const struct quantized *b, double limit, const struct quantized *next);
 
+/* Of a binary code; always even. */
 static inline uint32_t quantize_word_count(uint32_t dimensions)
 {
-    return (dimensions + 63) / 64;
+    return (dimensions + 127) / 128 * 2;
 }
 /* Sets a bit for each element that is above that of @center. */
 void quantize_binary(const float *vector, const float *center, uint32_t dimensions,

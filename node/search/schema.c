@@ -154,6 +154,9 @@ static bool parse_vector(struct arguments *arguments, const struct schema *schem
     while (list.left > 0) {
         if (!parse_vector_attribute(&list, schema, field)) return false;
     }
+    if (field->vector.type == VECTOR_FLOAT64 &&
+        !schema_require_version_2(schema, "FLOAT64", arguments->error))
+        return false;
     if (field->vector.type != VECTOR_TYPES && field->vector.metric != VECTOR_METRICS &&
         field->vector.dimensions > 0)
         return true;

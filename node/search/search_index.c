@@ -128,6 +128,11 @@ static void resize_postings(struct search_index *index, struct search_term *term
     term->capacity = capacity;
 }
 
+void search_term_reserve(struct search_index *index, struct search_term *term, uint32_t count)
+{
+    if (count > term->capacity) resize_postings(index, term, count);
+}
+
 /* ---- documents ------------------------------------------------------------------------------- */
 
 static uint64_t size_of(const struct search_document *document)

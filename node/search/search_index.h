@@ -143,6 +143,8 @@ static inline struct slice search_term_text(struct slice bytes)
 }
 /* The term of an @entry of the dictionary. */
 struct search_term *search_term_of(const struct keydir_entry *entry);
+/* Makes room for @count postings. */
+void search_term_reserve(struct search_index *index, struct search_term *term, uint32_t count);
 /* NULL if no document has it. */
 struct search_term *search_term_find(const struct search_index *index, struct slice bytes);
 

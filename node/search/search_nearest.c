@@ -9,6 +9,8 @@
 #define EF_RUNTIME_DEFAULT 10u
 #define BYTES_PER_UNIT 4096u
 #define PREFETCH_ROWS 6u
+#define SAMPLE_STEP 7u
+#define GROUP_ROWS 16u
 
 struct scan {
     struct search_match *match;
@@ -110,14 +112,16 @@ static void visit_rows(struct scan *scan, const uint32_t *rows, uint32_t count)
     }
 }
 
-/* Returns the Hamming distance of each row, and counts the rows at each distance in @histogram. */
+/* Returns the Hamming distance of each row, padded to whole groups, and estimates their @histogram. */
 static const uint16_t *measure_rows(const struct scan *scan, uint32_t *histogram)
 {
     struct eval *eval = scan->match->eval;
     const struct vector_table *table = scan->table;
     const uint64_t units = block_units(table->word_count * sizeof(uint64_t));
     task_expect(eval, table->row_count / VECTOR_BLOCK_ROWS * units);
-    uint16_t *distances = task_alloc(eval, table->row_count * sizeof *distances);
+    uint16_t *distances = task_alloc(eval,
+                                     (table->row_count + (uint64_t)GROUP_ROWS) * sizeof *distances);
+    memset(distances + table->row_count, 0xFF, GROUP_ROWS * sizeof *distances);
     uint64_t *code = task_alloc(eval, table->word_count * sizeof *code);
 
     for (uint32_t row = 0, end = 0; row < table->row_count; row = end) {
@@ -129,26 +133,30 @@ static const uint16_t *measure_rows(const struct scan *scan, uint32_t *histogram
         quantize_hamming(code, table->word_count, vector_table_binary(table, row), end - row,
                          distances + row,
                          vector_table_binary(table, end < table->row_count ? end : row));
-        for (uint32_t at = row; at < end; at++) histogram[distances[at]]++;
     }
+    for (uint32_t row = 0; row < table->row_count; row += SAMPLE_STEP)
+        histogram[distances[row]] += SAMPLE_STEP;
     return distances;
 }
 
-/* Visits the rows whose @distances are from @low up to @end, exclusive, and the nearest first. This is a counting sort,
- * which overwrites that part of the @histogram. */
-static void visit_between(struct scan *scan, const uint16_t *distances, uint32_t *histogram,
-                          uint32_t low, uint32_t end)
+/* Visits the rows whose @distances are from @low up to @end, exclusive, and returns their number. */
+static uint32_t visit_between(struct scan *scan, const uint16_t *distances, uint16_t low,
+                              uint16_t end)
 {
-    const uint32_t row_count = scan->table->row_count;
-    uint32_t count = 0;
-    for (uint32_t distance = low; distance < end; distance++)
-        histogram[distance] = count += histogram[distance];
-    uint32_t *rows = task_alloc(scan->match->eval, (count + 1ull) * sizeof *rows);
-    task_work(scan->match->eval, row_count / 1024);
-    for (uint32_t row = 0; row < row_count; row++) {
-        if (distances[row] - low < end - low) rows[--histogram[distances[row]]] = row;
+    struct buf *rows = task_buf(scan->match->eval);
+    task_work(scan->match->eval, scan->table->row_count / 1024);
+    for (uint32_t first = 0; first < scan->table->row_count; first += GROUP_ROWS) {
+        /* The compiler vectorizes this test, which most groups fail. */
+        const uint16_t *group = distances + first;
+        uint16_t least = UINT16_MAX;
+        for (uint32_t i = 0; i < GROUP_ROWS; i++) least = group[i] < least ? group[i] : least;
+        for (uint32_t i = 0; least < end && i < GROUP_ROWS; i++) {
+            if (group[i] < end && group[i] >= low) buf_u32(rows, first + i);
+        }
     }
-    visit_rows(scan, rows, count);
+    const uint32_t count = (uint32_t)(rows->size / sizeof count);
+    visit_rows(scan, (const void *)rows->data, count);
+    return count;
 }
 
 /* Continues until about @wanted of the visited rows pass the filter, and the result is complete. */
@@ -159,10 +167,11 @@ static void scan_approximately(struct scan *scan, uint64_t wanted)
                                          (scan->table->dimensions + 1ull) * sizeof *histogram);
     const uint16_t *distances = measure_rows(scan, histogram);
     uint64_t visited_count = 0;
-    for (uint32_t low = 0, end = 0; visited_count < row_count; low = end) {
-        const uint64_t goal = wanted + visited_count * 2;
-        while (visited_count < goal && visited_count < row_count) visited_count += histogram[end++];
-        visit_between(scan, distances, histogram, low, end);
+    for (uint16_t low = 0, end = 0; visited_count < row_count; low = end) {
+        const uint64_t goal = visited_count < wanted ? wanted - visited_count : visited_count;
+        for (uint64_t count = 0; count < goal && end <= scan->table->dimensions;)
+            count += histogram[end++];
+        visited_count += visit_between(scan, distances, low, end);
         if (isfinite(scan->limit) &&
             visited_count * scan->passed_count >= wanted * scan->tested_count)
             return;

@@ -1,5 +1,6 @@
 #include "node/search/vector.h"
 
+#include <float.h>
 #include <math.h>
 
 /* Element i is added to sum i % LANES. */
@@ -11,13 +12,13 @@
 /* The compiler maps this to one AVX register, or to two of SSE or NEON. */
 #define FLOATS float __attribute__((vector_size(GROUP * sizeof(float))))
 
-const char *const vector_type_names[VECTOR_TYPES] = {"FLOAT32", "FLOAT16", "BFLOAT16", "INT8",
-                                                     "UINT8"};
+const char *const vector_type_names[VECTOR_TYPES] = {"FLOAT32", "FLOAT16", "BFLOAT16",
+                                                     "INT8",    "UINT8",   "FLOAT64"};
 const char *const vector_metric_names[VECTOR_METRICS] = {"L2", "IP", "COSINE"};
 
 uint64_t vector_blob_size(const struct vector_format *format)
 {
-    static const uint8_t sizes[VECTOR_TYPES] = {4, 2, 2, 1, 1};
+    static const uint8_t sizes[VECTOR_TYPES] = {4, 2, 2, 1, 1, 8};
     return (uint64_t)format->dimensions * sizes[format->type];
 }
 
@@ -31,12 +32,20 @@ static float from_half(uint32_t bits)
     return bits >> 15 != 0 ? -size : size;
 }
 
+static float from_double(const uint8_t *bytes)
+{
+    double value = 0;
+    memcpy(&value, bytes, sizeof value);
+    return fabs(value) <= FLT_MAX ? (float)value : NAN;
+}
+
 static float element_at(enum vector_type type, const uint8_t *blob, uint64_t at)
 {
     float value = 0;
     if (type == VECTOR_INT8) return (float)(int8_t)blob[at];
     if (type == VECTOR_UINT8) return (float)blob[at];
     if (type == VECTOR_FLOAT16) return from_half(get_u16(blob + 2 * at));
+    if (type == VECTOR_FLOAT64) return from_double(blob + 8 * at);
     const uint32_t bits = type == VECTOR_FLOAT32 ? get_u32(blob + 4 * at)
                                                  : (uint32_t)get_u16(blob + 2 * at) << 16;
     memcpy(&value, &bits, sizeof value);

@@ -9,13 +9,14 @@
 
 #define VECTOR_DIMENSIONS_MAX 32768u
 
-/* The encodings of an element that a float holds exactly. */
+/* The encodings of an element. A float holds all but the last exactly. */
 enum vector_type {
     VECTOR_FLOAT32,
     VECTOR_FLOAT16,
     VECTOR_BFLOAT16,
     VECTOR_INT8,
     VECTOR_UINT8,
+    VECTOR_FLOAT64,
     VECTOR_TYPES,
 };
 /* The squared Euclidean distance, 1 - the inner product, and 1 - the cosine. */

@@ -4,6 +4,7 @@
 #include "storage/base/mem.h"
 
 #define MEAN_SAMPLES 256u
+#define DRIFT_SHARE 0.015 /* Of the variance: twice the expected difference between two samples. */
 #define INSERTS_PER_UPDATE 4u      /* Of one outdated block. */
 #define BINARY_DIMENSIONS_MIN 256u /* Fewer bits give a poor recall. */
 
@@ -21,8 +22,7 @@ static uint32_t block_count(const struct vector_table *table)
 
 static uint64_t block_size(const struct vector_table *table)
 {
-    return sizeof(struct vector_block) + VECTOR_BLOCK_ROWS * (table->word_count * sizeof(uint64_t) +
-                                                              quantize_size(table->dimensions));
+    return sizeof(struct vector_block) + VECTOR_BLOCK_ROWS * quantize_size(table->dimensions);
 }
 
 static uint64_t means_size(const struct vector_table *table)
@@ -30,12 +30,23 @@ static uint64_t means_size(const struct vector_table *table)
     return table->word_count > 0 ? 2 * sizeof(float) * table->dimensions : 0;
 }
 
+static uint64_t binary_size(const struct vector_table *table)
+{
+    return sizeof(uint64_t) * table->word_count * VECTOR_BLOCK_ROWS * table->block_capacity;
+}
+
+static void resize_arrays(struct vector_table *table)
+{
+    table->block_capacity = block_count(table) + block_count(table) / 8 + 1;
+    table->blocks = mem_resize(table->blocks, table->block_capacity * sizeof(void *));
+    if (table->word_count > 0) table->binary = mem_resize(table->binary, binary_size(table));
+}
+
 static void add_block(struct vector_table *table)
 {
     const uint32_t count = block_count(table);
     if (count == 0 && table->word_count > 0) table->means = mem_zero(means_size(table));
-    if ((count & (count - 1)) == 0)
-        table->blocks = mem_resize(table->blocks, (2ull * count + 1) * sizeof(void *));
+    if (count == table->block_capacity) resize_arrays(table);
     table->blocks[count] = mem_alloc(block_size(table));
 }
 
@@ -45,7 +56,9 @@ static void remove_block(struct vector_table *table)
     mem_free(table->blocks[count]);
     table->row_count = count * VECTOR_BLOCK_ROWS;
     if (table->outdated_count > table->row_count) table->outdated_count = table->row_count;
+    if (count < table->block_capacity / 2) resize_arrays(table);
     if (count > 0) return;
+    mem_free(table->binary);
     mem_free(table->blocks);
     mem_free(table->means);
     *table = (struct vector_table){.dimensions = table->dimensions,
@@ -60,19 +73,36 @@ static void encode_binary(const struct vector_table *table, uint32_t row)
                     table->dimensions, vector_table_binary(table, row));
 }
 
-static void compute_mean(struct vector_table *table)
+/* Sets @mean from a sample of the rows, and returns their variance. */
+static double sample_mean(const struct vector_table *table, float *mean)
 {
-    float *mean = table->means;
-    memcpy(mean + table->dimensions, mean, table->dimensions * sizeof *mean);
+    double variance = 0;
     memset(mean, 0, table->dimensions * sizeof *mean);
     for (uint64_t sample = 0; sample < MEAN_SAMPLES; sample++) {
         /* A prime step does not follow a period in the order of the inserts. */
-        const float *elements =
-            vector_table_at(table, (uint32_t)(sample * 2654435761u % table->row_count))->elements;
+        const uint32_t row = (uint32_t)(sample * 2654435761u % table->row_count);
+        const float *elements = vector_table_at(table, row)->elements;
+        const double length = vector_table_scalar(table, row)->length;
         for (uint32_t i = 0; i < table->dimensions; i++) mean[i] += elements[i] / MEAN_SAMPLES;
+        variance += length * length / MEAN_SAMPLES;
     }
-    table->outdated_count = block_count(table) * VECTOR_BLOCK_ROWS;
+    for (uint32_t i = 0; i < table->dimensions; i++) variance -= (double)mean[i] * mean[i];
+    return variance;
+}
+
+/* Keeps the old mean, and with it all codes, unless the vectors have drifted. */
+static void compute_mean(struct vector_table *table)
+{
+    const struct vector_format format = {VECTOR_FLOAT32, VECTOR_L2, table->dimensions};
+    const uint64_t size = table->dimensions * sizeof *table->means;
+    const float *old = memcpy(table->means + table->dimensions, table->means, size);
+    const double variance = sample_mean(table, table->means);
     table->insert_count = 0;
+    if (vector_distance(&format, table->means, old, 0) <= DRIFT_SHARE * variance) {
+        memcpy(table->means, old, size);
+    } else {
+        table->outdated_count = block_count(table) * VECTOR_BLOCK_ROWS;
+    }
 }
 
 /* The mean is computed again when half of the rows may be new. Returns the number of vectors read. */
@@ -132,7 +162,8 @@ void vector_table_remove(struct vector_table *table, const struct stored_vector 
 uint64_t vector_table_size(const struct vector_table *table)
 {
     if (table->row_count == 0) return 0;
-    return means_size(table) + block_count(table) * (block_size(table) + 2 * sizeof(void *));
+    return means_size(table) + binary_size(table) +
+           block_count(table) * (block_size(table) + 2 * sizeof(void *));
 }
 
 bool vector_table_free_some(struct vector_table *table, uint64_t count)

@@ -18,13 +18,15 @@ struct stored_vector {
 
 struct vector_block {
     struct stored_vector *vectors[VECTOR_BLOCK_ROWS];
-    uint64_t codes[]; /* The binary codes of all rows, and then the scalar ones. */
+    uint8_t codes[]; /* A struct quantized for each row. */
 };
 
 struct vector_table {
     uint32_t dimensions;
     uint32_t word_count; /* Of a binary code; 0: there are none. */
     struct vector_block **blocks;
+    uint64_t *binary;        /* The binary codes are small, and adjacent ones are scanned faster. */
+    uint32_t block_capacity; /* Of both arrays. */
     uint32_t row_count;
     uint32_t unnormalized_count; /* Rows whose length is not about 1. */
     /* Binary codes are relative to the mean, which inserts update step by step. The rows before outdated_count still
@@ -49,13 +51,11 @@ static inline struct stored_vector *vector_table_at(const struct vector_table *t
 }
 static inline uint64_t *vector_table_binary(const struct vector_table *table, uint64_t row)
 {
-    return table->blocks[row / VECTOR_BLOCK_ROWS]->codes +
-           row % VECTOR_BLOCK_ROWS * table->word_count;
+    return table->binary + row * table->word_count;
 }
 static inline struct quantized *vector_table_scalar(const struct vector_table *table, uint64_t row)
 {
-    uint8_t *first = (uint8_t *)(table->blocks[row / VECTOR_BLOCK_ROWS]->codes +
-                                 (uint64_t)VECTOR_BLOCK_ROWS * table->word_count);
+    uint8_t *first = table->blocks[row / VECTOR_BLOCK_ROWS]->codes;
     return (void *)(first + row % VECTOR_BLOCK_ROWS * quantize_size(table->dimensions));
 }
 /* The same for all rows of a block. */

@@ -269,7 +269,7 @@ static COLD void advance_stop(struct core *core)
     /* Another core is stopped only after core 0 has drained the clients. */
     const bool is_drained = shard->id != 0 && !core->is_leaving;
     if (core->stage == CORE_DRAINING && !core_state_of(core)->is_held && !awaits_clients(core) &&
-        !indexer_delays_stop(core) &&
+        !checkpoint_delays_stop(core) &&
         (core->now_ms >= core_state_of(core)->stage_ms || core->sessions->count == 0 ||
          is_drained)) {
         const uint64_t drain_ms = others && !is_drained ? core->config->drain_ms : 0;

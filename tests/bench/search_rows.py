@@ -72,7 +72,7 @@ def expect_documents(client: Client, index: str, count: int) -> None:
 
 
 def cpu_seconds(*pids: int) -> float:
-    """The clock ids are those that clock_getcpuclockid() computes."""
+    """The clock ids are those that clock_getcpuclockid(3) computes."""
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 

@@ -68,7 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (struct slice key; checkpoint_decode(&stream, &index.schema, &reader, &key, &draft) &&
                            search_index_find(&index, key) == NULL;) {
         search_index_put(&context, &index, search_index_entry(&index, key), &draft, false);
-        checkpoint_number_terms(&stream, search_index_find(&index, key));
+        checkpoint_decode_counts(&stream, &index, search_index_find(&index, key), &reader, 4096);
     }
     CHECK(is_changed || index.document_count == 2);
     close_index(&index);

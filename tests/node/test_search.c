@@ -302,7 +302,7 @@ TEST(search, what_is_not_supported_is_rejected_by_name)
         {"FT.CREATE j SKIPINITIALSCAN SCHEMA a TEXT", "'SKIPINITIALSCAN'"},
         {"FT.CREATE j SCHEMA a GEOSHAPE", "'GEOSHAPE'"},
         {"FT.CREATE j SCHEMA a TEXT PHONETIC dm:en", "'PHONETIC'"},
-        {"FT.CREATE j SCHEMA a VECTOR FLAT 6 TYPE FLOAT64 DIM 1 DISTANCE_METRIC L2", "'FLOAT64'"},
+        {"FT.CREATE j SCHEMA a VECTOR FLAT 6 TYPE INT32 DIM 1 DISTANCE_METRIC L2", "'INT32'"},
         {"FT.CREATE j SCHEMA a VECTOR FLAT 2 DIM 1", "needs TYPE"},
         {"FT.CREATE j SCHEMA a TEXT a TAG", "Duplicate field"},
         {"FT.CREATE j ON JSON SCHEMA $[ TEXT", "Invalid JSONPath"},

@@ -236,3 +236,11 @@ TEST(search_vectors, a_document_is_as_near_as_its_nearest_vector)
     EXPECT_TEXT(ask("FT.SEARCH i '*=>[KNN 2 @v $q AS d]' RETURN 1 d " ORIGIN), "2 b d 4 c d 9");
     fixture_close(&node);
 }
+
+TEST(search_vectors, doubles_are_rounded_to_floats)
+{
+    const struct vector_format format = {VECTOR_FLOAT64, VECTOR_L2, 2};
+    EXPECT_TRUE(vector_decode(&format, slice_of((double[]){0.1, -3}, 16), vectors[0]));
+    EXPECT_TRUE(vectors[0][0] == 0.1f && vectors[0][1] == -3);
+    EXPECT_FALSE(vector_decode(&format, slice_of((double[]){1e300, 0}, 16), vectors[0]));
+}
