@@ -259,6 +259,8 @@ static struct search_outcome test_operator(struct search_match *match,
     if (node->kind == SEARCH_OPTIONAL) return (struct search_outcome){true, right.score};
 
     const struct search_outcome left = match->outcomes[node[-1].first - 1];
+    if (match->steps[at].is_scored && (left.is_match || right.is_match))
+        return (struct search_outcome){true, search_match_score_fields(match, document, at)};
     if (node->kind == SEARCH_OR) {
         const bool takes_best = match->query->scorer == SEARCH_DISMAX && !node->joins_fields;
         return (struct search_outcome){left.is_match || right.is_match,

@@ -28,7 +28,9 @@ struct search_step {
     uint64_t estimate; /* Of its candidates. */
     bool is_source;    /* Of the query's candidates. */
     bool is_scored;
+    uint64_t found[SEARCH_FORMS]; /* Its statistics. */
     double idf[SEARCH_FORMS];
+    double frequencies[SEARCH_FORMS]; /* Weighted, in the document that it has matched last. */
 };
 
 struct search_outcome {
@@ -101,6 +103,9 @@ double search_match_spread(struct search_match *match, const struct search_docum
 double search_match_score_leaf(const struct search_match *match,
                                const struct search_document *document, uint32_t at,
                                const uint32_t counts[SEARCH_FORMS]);
+/* The same for a scored union of fields, which needs the outcomes of its operands. */
+double search_match_score_fields(const struct search_match *match,
+                                 const struct search_document *document, uint32_t at);
 /* The final score of a @document that has passed the filter with the score @sum. */
 double search_match_score(struct search_match *match, const struct search_document *document,
                           double sum);

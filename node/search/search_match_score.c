@@ -92,18 +92,34 @@ static double idf_of(enum search_scorer scorer, double total, double found)
     return scorer == SEARCH_DISMAX ? 1 : logb(1 + total / fmax(found, 1));
 }
 
+/* As in Redis, a word has one frequency in all fields. It would otherwise score most where it is rarest. */
+static bool combines_fields(const struct search_match *match, uint32_t at)
+{
+    return match->query->nodes[at].joins_fields &&
+           match->index->schema.version >= SCHEMA_VERSION_2 && match->steps[at - 1].is_scored;
+}
+
 void search_match_use_statistics(struct search_match *match, const uint64_t *statistics)
 {
     const double total = (double)statistics[0];
     match->average_length = statistics[1] > 0 ? (double)statistics[1] / total : 1;
     for (uint32_t at = 0; at < match->query->node_count; at++) {
         const struct search_node *node = &match->query->nodes[at];
-        if (!search_has_words(match, node)) continue;
-        match->steps[at].is_scored = true;
-        for (uint32_t form = 0; form < (node->kind == SEARCH_WORD ? SEARCH_FORMS : 1); form++) {
-            const double found = fmin((double)statistics[statistic_of(match, at, form)], total);
-            match->steps[at].idf[form] = idf_of(match->query->scorer, total, found);
+        struct search_step *step = &match->steps[at];
+        if (search_has_words(match, node)) {
+            for (uint32_t form = 0; form < (node->kind == SEARCH_WORD ? SEARCH_FORMS : 1); form++)
+                step->found[form] = statistics[statistic_of(match, at, form)];
+        } else if (combines_fields(match, at)) {
+            for (uint32_t form = 0; form < SEARCH_FORMS; form++)
+                step->found[form] = step[-1].found[form] +
+                                    match->steps[node[-1].first - 1].found[form];
+        } else {
+            continue;
         }
+        step->is_scored = true;
+        for (uint32_t form = 0; form < SEARCH_FORMS; form++)
+            step->idf[form] = idf_of(match->query->scorer, total,
+                                     fmin((double)step->found[form], total));
     }
 }
 
@@ -123,22 +139,46 @@ static double score_frequency(const struct search_match *match,
            (frequency + (double)(float)BM25_K1 * (1 + match->average_length) / 2);
 }
 
+static double score_step(const struct search_match *match, const struct search_document *document,
+                         const struct search_step *step, double weight)
+{
+    double total = 0;
+    for (uint32_t form = 0; form < SEARCH_FORMS; form++) {
+        if (step->frequencies[form] == 0) continue;
+        const double score = score_frequency(match, document, weight * step->idf[form],
+                                             step->frequencies[form]);
+        total = match->query->scorer == SEARCH_DISMAX ? fmax(total, score) : total + score;
+    }
+    return total;
+}
+
 double search_match_score_leaf(const struct search_match *match,
                                const struct search_document *document, uint32_t at,
                                const uint32_t counts[SEARCH_FORMS])
 {
     const struct search_node *node = &match->query->nodes[at];
-    double total = 0;
     for (uint32_t form = 0; form < SEARCH_FORMS; form++) {
-        if (counts[form] == 0) continue;
         double weight = match->index->schema.fields[node->field].weight;
         if (form == SEARCH_FORM_INFLECTED && weight > 1)
             weight = fmax(floor(weight / INFLECTION_DIVISOR), 1);
-        const double score = score_frequency(
-            match, document, node->weight * match->steps[at].idf[form], counts[form] * weight);
-        total = match->query->scorer == SEARCH_DISMAX ? fmax(total, score) : total + score;
+        match->steps[at].frequencies[form] = counts[form] * weight;
     }
-    return total;
+    return score_step(match, document, &match->steps[at], node->weight);
+}
+
+double search_match_score_fields(const struct search_match *match,
+                                 const struct search_document *document, uint32_t at)
+{
+    const struct search_node *last = &match->query->nodes[at - 1];
+    const uint32_t operands[] = {last->first - 1, at - 1};
+    struct search_step *step = &match->steps[at];
+    memset(step->frequencies, 0, sizeof step->frequencies);
+    for (uint32_t i = 0; i < 2; i++) {
+        for (uint32_t form = 0; match->outcomes[operands[i]].is_match && form < SEARCH_FORMS;
+             form++)
+            step->frequencies[form] += match->steps[operands[i]].frequencies[form];
+    }
+    return score_step(match, document, step, last->weight);
 }
 
 /* ---- documents ------------------------------------------------------------------------------- */

@@ -65,25 +65,26 @@ class Oracle:
         self.documents, self.chance = list(documents), chance
         self.average = sum(len(words_of(value)) for value in self.documents) / len(self.documents)
 
-    def term(self, field, words, weight, following=()):
-        """Any of the words, if the `following` ones come next."""
+    def term(self, fields, words, following=()):
+        """Any of the words in the fields, if the `following` ones come next."""
         total = len(self.documents)
-        found = min(total, sum(len(words & set(value[field].split())) for value in self.documents))
+        found = min(total, sum(len(words & set(value[field].split())) for value in self.documents for field in fields))
         idf = math.log(1 + (total - found + 0.5) / (found + 0.5))
 
         def score(value):
-            text = tuple(value[field].split())
-            frequency = weight * sum(word in words and text[at + 1:][:len(following)] == following for at, word in enumerate(text))
+            texts = [(WEIGHTS[field], tuple(value[field].split())) for field in fields]
+            frequency = sum(weight for weight, text in texts for at, word in enumerate(text)
+                            if word in words and text[at + 1:][:len(following)] == following)
             return idf * 2.2 * frequency / (frequency + 0.3 + 0.9 * len(words_of(value)) / self.average) if frequency else None
         return score
 
     def anywhere(self, words, following=()):
-        return union([self.term(field, set(words), weight, following) for field, weight in WEIGHTS.items()])
+        return self.term(WEIGHTS, set(words), following)
 
     def stemmed(self, word):
         stem = STEMS[word]
         inflections = {each for each in WORDS if STEMS[each] == stem != each}
-        return union([self.anywhere([word]), self.term("text", {stem} - {word}, 1), self.term("text", inflections, 1)])
+        return union([self.anywhere([word]), self.term(["text"], {stem} - {word}), self.term(["text"], inflections)])
 
     def word(self):
         word = self.chance.choice(WORDS)
@@ -100,7 +101,7 @@ class Oracle:
 
     def fuzzy(self):
         word, marks = self.chance.choice(WORDS)[self.chance.randrange(2):], "%" * self.chance.randint(1, 3)
-        return f"@text:{marks}{word}{marks}", self.term("text", {each for each in WORDS if edits(word, each) <= len(marks)}, 1)
+        return f"@text:{marks}{word}{marks}", self.term(["text"], {each for each in WORDS if edits(word, each) <= len(marks)})
 
     def proximity(self):
         pair = [self.chance.choice(["red", "fogs"]), self.chance.choice(["fox", "pony"])]
