@@ -24,6 +24,7 @@ import mutants_invariants_sharding
 import mutants_judge
 import mutants_races
 import mutants_seeds
+import mutants_search
 import mutants_sharding
 import mutants_sharing
 import mutants_snapshots
@@ -42,6 +43,7 @@ MUTANTS = [
     *mutants_invariants.MUTANTS,
     *mutants_invariants_sharding.MUTANTS,
     *mutants_snapshots.MUTANTS,
+    *mutants_search.MUTANTS,
     (
         "search: a job keeps its database across a SWAPDB in flight",
         "node/search/search_access.c",

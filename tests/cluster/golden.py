@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,readers,rules,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,readers,rules,search,shards}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -158,6 +158,16 @@ def write_chunks(path):
                        ("ZUNIONSTORE", "zset", 1, "source"), ("SORT", "source", "STORE", "list")], max_value="64mb")
 
 
+def write_search(path):
+    """Cluster version 8: an altered index of version 2, its alias and logged size, and the option hnsw."""
+    lines = ("FT.CREATE idx PREFIX 1 doc: LANGUAGE german FILTER @n>0 SCHEMA t TEXT n NUMERIC", "FT.ALTER idx SCHEMA ADD g GEO",
+             "FT.ALIASADD alias idx", "CONFIG SET hnsw approximate")
+    words = " ".join(f"w{n}" for n in range(4000))
+    write_twice(path, [*map(str.split, lines),
+                       *(("HSET", f"doc:{n}", "t", f"Häuser {words}", "n", n, "g", f"{n},50") for n in range(3))],
+                memory_limit="128mb", max_value="1mb")
+
+
 def write_twice(path, commands, **options):
     """The effects of the commands: in database 0 compacted, in database 1 only logged."""
     with Cluster(1, **OPTIONS | options) as cluster:
@@ -242,6 +252,7 @@ def main():
     harness.BIN = os.path.abspath(sys.argv[1])
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
                "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
+               "search.tar.gz": write_search,
                "readers.tar.gz": write_readers}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:

@@ -131,6 +131,17 @@ class Golden(unittest.TestCase):
                     count, *keys = client.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT")
                     self.assertEqual((2, [b"doc:1", b"doc:3"]), (count, sorted(keys)))
 
+    def test_indexes_and_aliases_of_release_0_5(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "search.tar.gz"), node.data)
+            with node.start().wait_serving().client(30) as client:
+                self.assertEqual([b"hnsw", b"approximate"], client.call("CONFIG", "GET", "hnsw"))
+                for database in range(2):
+                    client.call("SELECT", database)
+                    self.assertEqual([1, b"doc:1"], client.call("FT.SEARCH", "alias", "haus @g:[0 50 100 km]", "NOCONTENT"))
+            self.assertIn("from another build", node.log())
+
     def test_chunked_strings_and_flat_collections_of_release_0_5(self):
         with Cluster(1, start=False, string_chunk_size=16, **golden.OPTIONS | {"max_value": "64mb"}) as cluster:
             node = cluster.nodes[0]

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Nodes of release 0.4 run in one cluster with today's, and either release may coordinate a transaction."""
 
+import json
 import os
 import pathlib
 import select
@@ -23,6 +24,14 @@ UNLOCK = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',K
 STORE = [("SADD", "source", *range(500)), ("SUNIONSTORE", "result", "source")]
 FAR_BIT = 3_000_000_000  # Beyond max-value.
 LOCKS = spread("lock")
+SEARCHES = [line.split() for line in (
+    "FT.SEARCH i * SORTBY g DESC LIMIT 290 5", "FT.SEARCH i fox WITHSCORES RETURN 2 $.on $.p", "FT.SEARCH i foxes",
+    "FT.AGGREGATE i * GROUPBY 1 @g REDUCE SUM 1 n REDUCE TOLIST 1 n", "FT.AGGREGATE i * SORTBY 2 @n DESC LIMIT 200 4 LOAD *",
+    "FT.AGGREGATE i * SORTBY 1 @g MAX 9 LIMIT 5 9 LOAD 2 __key $.p", "FT.AGGREGATE i * LIMIT 3 5 SORTBY 2 @n DESC",
+    "FT.AGGREGATE i fox ADDSCORES FILTER @n>4 SORTBY 2 @g @n MAX 7", "FT.AGGREGATE i * SORTBY 1 @n LIMIT 4 0",
+    "FT.AGGREGATE i * SORTBY 2 @n DESC APPLY @n*2 AS m LIMIT 1 3 LOAD 2 $.no $.on")]
+NEW_DEFINITIONS = [line.split() for line in (
+    "FT.ALIASADD alias i", "FT.ALTER i SCHEMA ADD $.p AS p NUMERIC", "FT.CREATE places SCHEMA g GEO", "CONFIG SET hnsw approximate")]
 
 
 def setUpModule():
@@ -212,6 +221,32 @@ class Sharded(unittest.TestCase):
                     client.call("AUTH", "app", "any")
                     self.assertEqual([3, *sorted(spread("app:"))], client.call("FT.SEARCH", "all", "*", "NOCONTENT"))
                     self.expect_locks(client, unlock)
+
+    def test_an_index_gives_the_same_results_through_the_upgrade(self):
+        self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, memory_limit="256mb", **PATIENT))
+        for node in self.cluster.nodes:
+            node.bin = RELEASE_0_4
+        new, old, last = self.cluster.start().nodes
+        documents = [{"n": n % 37, "g": "aAbB"[n % 4], "t": "fox " * (n % 5) + "pad " * 300, "on": n % 2 == 0, "p": n / 2}
+                     for n in range(300)]
+        with old.client(60) as client:
+            client.call(*"FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC $.g AS g TAG SORTABLE $.t AS t TEXT".split())
+            run(client, [("JSON.SET", n, "$", json.dumps(document)) for n, document in enumerate(documents)])
+            expected = run(client, SEARCHES)
+        replace(new, TODAY)
+        for leaders in (new, old), (old, new):
+            self.lead(*leaders)
+            for node in leaders:
+                with node.client(60) as client:
+                    self.assertEqual(expected, run(client, SEARCHES))
+                    for command in NEW_DEFINITIONS:
+                        self.assertRaises(ReplyError, client.call, *command)
+        for node in old, last:
+            replace(node, TODAY)
+        for command in NEW_DEFINITIONS:
+            wait_until("all members are known to be upgraded", lambda command=command: new.call(*command) == "OK")
+        with last.client(60) as client:
+            self.assertEqual(expected, run(client, SEARCHES))
 
 
 if __name__ == "__main__":
