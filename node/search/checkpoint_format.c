@@ -54,19 +54,19 @@ static bool is_numbered(const struct checkpoint_stream *stream, const struct sea
     return term_at(stream, term->number) == term;
 }
 
-/* Returns the first of the new numbers. */
-static uint32_t number_terms(struct checkpoint_stream *stream,
-                             const struct search_document *document)
+static void encode_counts(struct checkpoint_stream *stream, const struct search_document *document,
+                          struct buf *out)
 {
     const struct search_occurrence *occurrences = search_occurrences_of(document);
-    const uint32_t first = (uint32_t)(stream->terms.size / sizeof(void *)) + 1;
     for (uint32_t i = 0; i < document->occurrence_count; i++) {
         struct search_term *term = occurrences[i].term;
         if (term == NULL || is_numbered(stream, term)) continue;
         buf_append(&stream->terms, &term, sizeof(void *));
         term->number = (uint32_t)(stream->terms.size / sizeof(void *));
+        buf_u32(out, 1 + i);
+        buf_u32(out, term->count);
     }
-    return first;
+    buf_u32(out, 0);
 }
 
 /* ---- documents ------------------------------------------------------------------------------- */
@@ -99,9 +99,7 @@ void checkpoint_encode(struct checkpoint_stream *stream, const struct search_doc
         out->size = begin;
         return;
     }
-    for (uint32_t number = number_terms(stream, document); term_at(stream, number) != NULL;
-         number++)
-        buf_u32(out, term_at(stream, number)->count);
+    encode_counts(stream, document, out);
 }
 
 /* Queries read the data of a value without bounds checks. @end is where that of the previous one ends. */
@@ -202,12 +200,15 @@ void checkpoint_decode_counts(struct checkpoint_stream *stream, struct search_in
                               const struct search_document *document, struct reader *reader,
                               uint64_t room)
 {
-    for (uint32_t number = number_terms(stream, document); term_at(stream, number) != NULL;
-         number++) {
+    for (uint32_t position; (position = reader_u32(reader)) != 0;) {
+        struct search_term *term = position <= document->occurrence_count
+                                       ? search_occurrences_of(document)[position - 1].term
+                                       : NULL;
         const uint32_t count = reader_u32(reader);
-        if (count * sizeof(void *) > room) continue;
+        buf_append(&stream->terms, &term, sizeof(void *));
+        if (term == NULL || count * sizeof(void *) > room) continue;
         room -= count * sizeof(void *);
-        search_term_reserve(index, term_at(stream, number), count);
+        search_term_reserve(index, term, count);
     }
     prefetch_terms(stream, *reader);
 }

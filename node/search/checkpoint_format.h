@@ -3,7 +3,7 @@
  *   chunk        u64 checksum of the rest, seeded with that of the previous chunk   u32 size   documents
  *   document     sized key   the head, values and data as in memory, sized   an occurrence...   counts
  *   occurrence   u32: 0 for a gap, the number of a term from 1 on, or CHECKPOINT_NEW_TERM + its size, and its bytes
- *   counts       for each distinct new term, the u32 number of its documents, to allocate its postings once
+ *   counts       for each new term: u32 1 + its first occurrence, u32 the number of its documents; and then u32 0
  *
  * New terms get their numbers at the end of their document. Every prefix of the chunks is valid. The layout follows
  * that in memory, so the first checksum is seeded with the build, and no other build accepts the file. */

@@ -7,7 +7,7 @@
 #include "storage/base/mem.h"
 #include "storage/store_past.h"
 
-#define CHUNK_SIZE_MAX (DISK_UNSYNCED_MAX + 2 * CHECKPOINT_DOCUMENT_SIZE_MAX)
+#define CHUNK_SIZE_MAX (DISK_UNSYNCED_MAX + 3 * CHECKPOINT_DOCUMENT_SIZE_MAX)
 #define SPLITS_PER_DOCUMENT 8u
 #define CORRUPT_TEXT "the rest is corrupt, or from another build"
 
@@ -110,12 +110,20 @@ static void load_document(struct indexer *indexer, struct indexer_index *index, 
         hashtable_split(&contents->entries);
 }
 
+/* Reservations are released only after the load. */
+static bool starves_writes(const struct shard *shard)
+{
+    return shard->was_ready && shard->memory.search_reserved_size > 3 * memory_search_window(shard);
+}
+
 void checkpoint_load_step(struct indexer *indexer, struct indexer_index *index)
 {
     struct checkpoint *checkpoint = &index->checkpoint;
     struct slice key;
     if (checkpoint->rest.at == checkpoint->rest.end) {
         read_more(indexer, index);
+    } else if (starves_writes(indexer->core->shard)) {
+        finish(indexer, index, "new writes must be indexed first");
     } else if (!checkpoint_decode(&checkpoint->loading->stream, &index->contents.schema,
                                   &checkpoint->rest, &key, &indexer->draft) ||
                indexer->draft.head->revision > store_newest_revision(indexer->core->shard->store)) {

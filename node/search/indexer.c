@@ -414,13 +414,15 @@ static void log_drop(const struct indexer *indexer, const struct indexer_index *
 }
 
 /* An index that FT.ALTER or SWAPDB replaces, its @predecessor, passes its state on. */
-static bool is_new(const struct shard *shard, const struct indexer_index *index,
-                   const struct indexer_index *predecessor, uint64_t revision)
+static void set_origin(const struct shard *shard, struct indexer_index *index,
+                       const struct indexer_index *predecessor, uint64_t revision)
 {
-    if (predecessor != NULL &&
-        predecessor->contents.schema.created_index == index->contents.schema.created_index)
-        return indexer_is_optional(predecessor);
-    return revision_index(revision) > store_changes(shard->store)->opened_index;
+    const struct store_changes *changes = store_changes(shard->store);
+    const bool inherits = predecessor != NULL && predecessor->contents.schema.created_index ==
+                                                     index->contents.schema.created_index;
+    index->is_new = inherits ? indexer_is_optional(predecessor)
+                             : revision_index(revision) > changes->opened_index;
+    index->is_replacement = inherits && changes->rebuild.has_caught_up;
 }
 
 /* Definitions are few and small, and change rarely, so this may wait for the disk. */
@@ -442,8 +444,7 @@ static void read_definitions(struct indexer *indexer)
                    index->stored != databases_stored(shard, schema_key_database(key))) {
             struct indexer_index *added = add(indexer, key, value);
             is_complete &= added != NULL;
-            if (added != NULL)
-                added->is_new = is_new(shard, added, index, keydir_info(entry).revision);
+            if (added != NULL) set_origin(shard, added, index, keydir_info(entry).revision);
         } else {
             index->is_listed = true;
         }

@@ -35,8 +35,9 @@ struct indexer_index {
     bool is_being_changed;        /* The fiber is in the middle of a document. */
     /* The scan of the existing keys, one prefix after the other. */
     bool is_building;
-    bool is_new;      /* It is not known to have been complete before. */
-    bool has_yielded; /* A build with reserved memory has not fitted. */
+    bool is_new;         /* It is not known to have been complete before. */
+    bool is_replacement; /* Its complete predecessor had other fields or keys. */
+    bool has_yielded;    /* A build with reserved memory has not fitted. */
     /* It existed when the replica had caught up, and has not been built and taken rebuild_count keys since. */
     bool is_rebuilding;
     uint64_t rebuild_count;

@@ -5,15 +5,16 @@
 #include <setjmp.h>
 
 #include "node/engine/view.h"
-#include "node/search/hash_source.h"
+#include "node/search/index_filter.h"
 #include "node/search/indexer_inner.h"
 #include "storage/format/compress.h"
+#include "storage/base/hash.h"
 
 #define TEXT_FACTOR 96u /* Every third byte may begin a new term. */
 #define FIELD_SIZE 320u /* With one new term. */
 #define DIMENSION_SIZE 6u
 #define ROUGH_SHARE 16u  /* Of memory_search_window(), for one command. */
-#define UNITS_MAX 400000 /* About 100 ms. */
+#define UNITS_MAX 400000 /* About 100 ms for one key. */
 
 struct estimate {
     struct indexer *indexer;
@@ -121,13 +122,37 @@ static uint64_t extract_hash(struct estimate *estimate, struct extract *extract)
     return size;
 }
 
-static void extract_json(struct estimate *estimate, struct extract *extract)
+static struct slice json_text(struct estimate *estimate)
 {
+    const bool is_packed = (estimate->effect->flags & EFFECT_FLAG_LZ4) != 0;
     struct slice text = estimate->effect->value;
-    if (unpack(estimate, (estimate->effect->flags & EFFECT_FLAG_LZ4) != 0, &text) != OK)
-        longjmp(estimate->exit, 1);
-    for (uint32_t i = 0; i < extract->schema->field_count && extract->failure == NULL; i++)
-        extract_json_field(extract, i, text);
+    if (is_packed) charge(estimate, compress_raw_size(text) / WORK_BYTES_PER_UNIT);
+    if (unpack(estimate, is_packed, &text) != OK) longjmp(estimate->exit, 1);
+    return text;
+}
+
+/* False if that is unknown. The filter has one stack, which the paused fiber may be using. */
+static bool is_excluded(struct estimate *estimate, struct slice text)
+{
+    const struct schema *schema = &estimate->index->schema;
+    return schema->parsed_filter != NULL &&
+           (estimate->indexer->reading == NULL ||
+            &estimate->indexer->current->contents != estimate->index) &&
+           index_filter_test(&estimate->context, schema->parsed_filter, estimate->effect->key,
+                             schema->type == KEY_HASH ? &estimate->hash : NULL,
+                             text) == ERR_NOT_FOUND;
+}
+
+/* Only the last version that a transaction gives a key is indexed, so it pays for the largest. */
+static uint64_t unpaid_part(const struct estimate *estimate, uint64_t size)
+{
+    const struct slice key = estimate->effect->key;
+    const uint64_t id = hash64_seeded(key.data, key.size, estimate->counted.seed);
+    struct indexer_charge *paid = &estimate->indexer->estimate.documents[id % INDEXER_CHARGES];
+    if (paid->id != id) *paid = (struct indexer_charge){.id = id};
+    const uint64_t part = size > paid->size ? size - paid->size : 0;
+    paid->size += part;
+    return part;
 }
 
 static NOINLINE uint64_t close_bound(struct estimate *estimate)
@@ -139,15 +164,21 @@ static NOINLINE uint64_t close_bound(struct estimate *estimate)
                               .draft = &state->draft,
                               .previous = search_index_find(estimate->index, key)};
     uint64_t size = 0;
+    const struct slice text = extract.schema->type == KEY_JSON ? json_text(estimate)
+                                                               : slice_text("");
+    if (is_excluded(estimate, text)) return 0;
+
     extract_begin(&extract, 0);
     if (extract.schema->type == KEY_HASH) {
         size = extract_hash(estimate, &extract);
     } else {
-        extract_json(estimate, &extract);
+        for (uint32_t i = 0; i < extract.schema->field_count && extract.failure == NULL; i++)
+            extract_json_field(&extract, i, text);
     }
     if (extract.failure != NULL) return FIELD_SIZE + key.size;
-    return size + search_index_cost(&estimate->context, estimate->index, key, &state->draft,
-                                    estimate->counted);
+    size += search_index_cost(&estimate->context, estimate->index, key, &state->draft,
+                              &estimate->counted);
+    return unpaid_part(estimate, size) + estimate->counted.size;
 }
 
 /* UINT64_MAX: it takes too long. */
@@ -167,7 +198,8 @@ static bool may_be_unindexed(const struct search_index *index, struct slice key)
 }
 
 static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index *owner,
-                            const struct effect *effect, const struct growth *growth)
+                            const struct effect *effect, const struct growth *growth,
+                            int64_t *units)
 {
     const struct search_index *index = &owner->contents;
     struct shard *shard = indexer->core->shard;
@@ -175,8 +207,8 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
         .indexer = indexer,
         .index = index,
         .effect = effect,
-        .counted = {&indexer->counted_hashes, growth->search_id ^ owner->id},
-        .units = UNITS_MAX};
+        .counted = {&indexer->counted_hashes, growth->search_id ^ owner->id, 0},
+        .units = *units};
     estimate.context = (struct document_context){&estimate.arena, charge, &estimate};
     estimate.hash = (struct hash_source){.storage_id = shard->storage_id,
                                          .subkey = &indexer->estimate.subkey,
@@ -189,12 +221,13 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
                       may_be_unindexed(index, effect->key);
 
     const uint64_t rough = rough_bound(&estimate);
-    if (growth->search_size + rough <= memory_search_window(shard) / ROUGH_SHARE &&
-        !memory_is_full(shard))
+    const uint64_t window = memory_search_window(shard);
+    if (growth->search_size + rough <= window / ROUGH_SHARE &&
+        shard->memory.search_reserved_size <= window && !memory_is_full(shard))
         return rough;
     const uint64_t close = try_close_bound(&estimate);
     arena_close(&estimate.arena, &shard->jobs.to_free);
-    work_charge(&shard->work, (uint64_t)(UNITS_MAX - estimate.units) / WORK_UNITS_PER_COMMAND);
+    *units = estimate.units;
     return close != UINT64_MAX ? close : rough;
 }
 
@@ -206,18 +239,25 @@ void indexer_estimate(struct shard *shard, const struct effect *effect, struct g
         (type != KEY_HASH && type != KEY_JSON))
         return;
 
-    /* The documents of a transaction share their new terms. A rejected command has not paid for any. */
-    if (growth->search_id == 0) growth->search_id = ++indexer->counted_seed;
+    /* The documents of a transaction share their new terms. A part that was rolled back has not paid for any. */
+    struct indexer_charge *commands = indexer->estimate.commands;
+    const struct indexer_charge last = commands[growth->search_id % INDEXER_CHARGES];
+    int64_t units = UNITS_MAX;
+    if (growth->search_id == 0 || last.id != growth->search_id || last.size != growth->search_size)
+        growth->search_id = ++indexer->counted_seed;
     LIST_EACH(const struct indexer_index, index, &indexer->indexes, link) {
         const struct schema *schema = &index->contents.schema;
         if (index->stored != space_database(effect->space) || schema->type != type ||
             (indexer_is_optional(index) && index->stall != INDEXER_RUNNING) ||
             !schema_covers(schema, effect->key))
             continue;
-        const uint64_t size = estimate_in(indexer, index, effect, growth);
+        const uint64_t size = estimate_in(indexer, index, effect, growth, &units);
         growth->search_size += size;
         growth->index_size += (int64_t)size;
     }
+    commands[growth->search_id % INDEXER_CHARGES] = (struct indexer_charge){growth->search_id,
+                                                                            growth->search_size};
+    work_charge(&shard->work, (uint64_t)(UNITS_MAX - units) / WORK_UNITS_PER_COMMAND);
 }
 
 void indexer_estimate_close(struct indexer_estimate *estimate)

@@ -14,6 +14,7 @@
 #include "node/search/indexer.h"
 
 #define INDEXER_ROOM_SIZE (16u * 1024u)
+#define INDEXER_CHARGES 256u
 #define INDEXER_SCAN_KEYS 64u
 #define INDEXER_EACH(index, list) LIST_EACH(struct indexer_index, index, list, link)
 
@@ -25,10 +26,17 @@ struct indexer_fence {
     uint64_t revision; /* That batch was applied by then. */
 };
 
+/* What a command has been charged, in total or for one document. */
+struct indexer_charge {
+    uint64_t id, size;
+};
+
 /* The buffers of indexer_estimate(), which runs while the fiber is paused. */
 struct indexer_estimate {
     struct search_draft draft;
     struct buf value, subkey;
+    struct indexer_charge commands[INDEXER_CHARGES],
+        documents[INDEXER_CHARGES]; /* Caches, by id. */
 };
 
 struct indexer {

@@ -13,7 +13,11 @@ static bool has_memory(const struct indexer *indexer, const struct indexer_index
     const struct shard *shard = indexer->core->shard;
     const uint64_t own = search_index_size(&index->contents);
     if (own > index->measured_size) size += own - index->measured_size;
-    if (!indexer_is_optional(index)) return size <= memory_search_room(shard);
+    if (!indexer_is_optional(index)) {
+        /* No writer has paid for the growth of a replacement, so it leaves most of the margin to the others. */
+        if (index->is_building && index->is_replacement) size += 3 * shard->memory.reserve_size;
+        return size <= memory_search_room(shard);
+    }
     return memory_admits(
         shard, eviction_frees_index(&shard->eviction) ? MEMORY_CACHE_BULK : MEMORY_BULK, size);
 }
@@ -23,10 +27,10 @@ bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *ind
                         struct slice key)
 {
     if (has_memory(indexer, index, search_index_cost_max(&indexer->draft))) return true;
-    const struct search_counted counted = {&indexer->counted_hashes, ++indexer->counted_seed};
+    struct search_counted counted = {&indexer->counted_hashes, ++indexer->counted_seed, 0};
     const uint64_t cost = search_index_cost(&indexer->context, &index->contents, key,
-                                            &indexer->draft, counted);
-    return cost == 0 || has_memory(indexer, index, cost);
+                                            &indexer->draft, &counted);
+    return cost + counted.size == 0 || has_memory(indexer, index, cost + counted.size);
 }
 
 /* ---- fences ---------------------------------------------------------------------------------- */
@@ -140,13 +144,24 @@ static bool awaits_eviction(const struct indexer *indexer, const struct indexer_
            eviction_is_freeing_index(&indexer->core->shard->eviction);
 }
 
+/* A job with a write set may itself be waiting for writes to be accepted again. */
+static bool is_paused(const struct shard *shard, const struct indexer_index *index)
+{
+    return index->checkpoint.loading != NULL ||
+           (index->contents.queue_head != NULL && shard->jobs.write_set_count > 0 &&
+            jobs_is_pinned(&shard->jobs, index));
+}
+
 void indexer_account_memory(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
     shard->memory.estimate_search = list_empty(&indexer->indexes) ? NULL : indexer_estimate;
-    shard->memory.is_search_stalled = false;
+    shard->memory.is_search_stalled = shard->memory.is_search_paused = false;
     INDEXER_EACH(index, &indexer->indexes)
-    shard->memory.is_search_stalled |= awaits_eviction(indexer, index);
+    {
+        shard->memory.is_search_stalled |= awaits_eviction(indexer, index);
+        shard->memory.is_search_paused |= is_paused(shard, index);
+    }
     reserve_missing(indexer, measure(indexer));
     if (shard->was_ready) release_reservations(indexer);
     follow_eviction(indexer);

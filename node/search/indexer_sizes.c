@@ -72,9 +72,10 @@ static uint32_t delete_orphans(struct indexer *indexer)
 static bool is_outdated(const struct indexer_index *index, uint64_t logged, uint64_t tolerance)
 {
     const uint64_t size = index->measured_size;
-    if (logged == NO_RECORD)
-        return size > tolerance && (!index->is_building || indexer_is_optional(index));
-    if (index->is_building) return false;
+    if (index->is_building)
+        return logged == NO_RECORD && indexer_is_optional(index) &&
+               (size > tolerance || index->stall == INDEXER_NO_MEMORY);
+    if (logged == NO_RECORD) return size > tolerance;
     return logged == 0 || size > logged + tolerance || size + tolerance < logged;
 }
 

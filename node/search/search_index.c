@@ -413,12 +413,12 @@ static uint64_t document_cost(const struct schema *schema, const struct search_d
 }
 
 /* True if @bytes had not been counted. */
-static bool count_term(struct search_counted counted, struct slice bytes)
+static bool count_term(const struct search_counted *counted, struct slice bytes)
 {
     const uint64_t size = COUNTED_TERMS * sizeof(uint32_t);
-    if (counted.hashes->size == 0) memset(buf_extend(counted.hashes, size), 0, size);
-    const uint64_t hash = hash64_seeded(bytes.data, bytes.size, counted.seed);
-    uint8_t *place = counted.hashes->data + hash % COUNTED_TERMS * sizeof(uint32_t);
+    if (counted->hashes->size == 0) memset(buf_extend(counted->hashes, size), 0, size);
+    const uint64_t hash = hash64_seeded(bytes.data, bytes.size, counted->seed);
+    uint8_t *place = counted->hashes->data + hash % COUNTED_TERMS * sizeof(uint32_t);
     const bool is_new = get_u32(place) != hash >> 32;
     put_u32(place, (uint32_t)(hash >> 32));
     return is_new;
@@ -426,7 +426,7 @@ static bool count_term(struct search_counted counted, struct slice bytes)
 
 uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
                            struct slice key, const struct search_draft *draft,
-                           struct search_counted counted)
+                           struct search_counted *counted)
 {
     const struct search_document *old = search_index_find(index, key);
     const uint8_t *terms = draft->terms.data;
@@ -438,7 +438,7 @@ uint64_t search_index_cost(const struct document_context *context, const struct 
         document_charge(context, 1);
         cost += POSTING_SIZE;
         if (count_term(counted, bytes) && search_term_find(index, bytes) == NULL)
-            cost += new_term_cost(index, bytes);
+            counted->size += new_term_cost(index, bytes);
     }
     if (old == NULL) return cost + ENTRY_OVERHEAD_SIZE + 2 * key.size;
     const uint64_t freed = document_cost(&index->schema, old,

@@ -97,6 +97,7 @@ struct search_draft {
 struct search_counted {
     struct buf *hashes;
     uint64_t seed;
+    uint64_t size; /* Grows by their cost. */
 };
 
 /* Zero-initialized, apart from the first two fields. */
@@ -197,11 +198,12 @@ void search_index_queue_entry(struct search_index *index, struct search_entry *e
 void search_index_queue(struct search_index *index, struct slice key);
 /* Takes the oldest entry off the queue; NULL: it is empty. Call search_index_put() for it, or queue it again. */
 struct search_entry *search_index_take(struct search_index *index);
-/* Upper bounds on the memory that @draft adds: to any index, and to @index as the document of @key. */
+/* Upper bounds on the memory that @draft adds: to any index, and to @index as the document of @key.
+ * The second adds the cost of new terms to @counted instead. */
 uint64_t search_index_cost_max(const struct search_draft *draft);
 uint64_t search_index_cost(const struct document_context *context, const struct search_index *index,
                            struct slice key, const struct search_draft *draft,
-                           struct search_counted counted);
+                           struct search_counted *counted);
 /* Adds an occurrence of a @term that stays in the index until search_index_put(), or a gap for NULL. */
 void search_draft_add_known(struct search_draft *draft, const struct search_term *term);
 void search_draft_close(struct search_draft *draft);

@@ -109,6 +109,40 @@ TEST(search_admission, the_documents_of_a_long_script_share_their_terms)
     fixture_close(&node);
 }
 
+TEST(search_admission, a_script_pays_once_for_a_document_that_it_rewrites)
+{
+    open_small();
+    EXPECT_TEXT(ask("EVAL \"for i = 1, 200 do redis.call('HSET', 'k:1', 't', ('x y '):rep(5 * i)) "
+                    "end return 1\" 0"),
+                "1");
+    expect_documents("i", 1);
+    fixture_close(&node);
+}
+
+TEST(search_admission, a_key_pays_when_it_passes_the_filter)
+{
+    open_small();
+    ask("FT.CREATE f PREFIX 1 f: FILTER @n>1 SCHEMA t TEXT n NUMERIC");
+    EXPECT_TEXT(ask("EVAL \"" WORDS "return redis.call('HSET', 'f:1', 'n', 0, 't', t)\" 0 1 40000"),
+                "2");
+    EXPECT_TEXT(ask("HINCRBY f:1 n 1"), "1");
+    EXPECT_HAS(ask("HINCRBY f:1 n 1"), "OOM");
+    fixture_close(&node);
+}
+
+TEST(search_admission, a_restart_gives_no_memory_to_an_index_that_was_denied_it)
+{
+    open_small();
+    EXPECT_LT(write_many(0, 100, 'b', false), 100);
+    ask("FT.CREATE late PREFIX 1 k:1 SCHEMA t TEXT");
+    for (uint32_t i = 0; i < 2; i++) {
+        if (i > 0) fixture_restart(&node);
+        fixture_run(&node, 500);
+        EXPECT_HAS(ask("FT.SEARCH late *"), "OOM the search index does not fit");
+    }
+    fixture_close(&node);
+}
+
 TEST(search_admission, writes_do_not_take_the_memory_of_a_rebuild)
 {
     open_small();

@@ -157,6 +157,20 @@ TEST(search_checkpoint, keys_change_while_it_is_written_and_loaded)
     fixture_close(&node);
 }
 
+TEST(search_checkpoint, writes_do_not_wait_for_the_load)
+{
+    open_with_checkpoint();
+    node.config.memory_size = 32 * MIB;
+    node.config.slice_units = 8;
+    loaded[0] = 0;
+    fixture_restart(&node);
+    for (uint32_t i = 0; i < 150; i++) put(i, "changed");
+    EXPECT_TEXT(loaded, "");
+    EXPECT_HAS(find("changed"), "150 ");
+    EXPECT_HAS(loaded, "(complete)");
+    fixture_close(&node);
+}
+
 TEST(search_checkpoint, the_file_goes_with_its_keys_or_the_disk_space)
 {
     open_with_checkpoint();

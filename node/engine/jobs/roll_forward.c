@@ -218,10 +218,20 @@ static void end_slice(struct shard *shard, const struct prewrite *record, uint32
     add_rolled(shard, effect, first_ordinal);
     shard->roll_forward.batch = shard->batches.open->number;
     if (effect.kind == EFFECT_PUT) return;
-    memory_reserve_for_search(shard, memory_release(shard, prewrite_name(record), UINT64_MAX));
+    memory_release(shard, prewrite_name(record), UINT64_MAX);
     gc_change_task(shard, record->database, EFFECT_PUT, ELEMENT_GARBAGE, &record->id,
                    (struct slice){0});
     shard->roll_forward.count++;
+}
+
+/* The indexer takes memory slice by slice, which must not count as promised too. The slice is from @begin on. */
+static void reserve_for_search(struct shard *shard, const struct prewrite *record, uint64_t begin)
+{
+    const struct slice name = prewrite_name(record);
+    const double share = (double)(record->offset - begin) / (double)(record->size - begin);
+    memory_reserve_for_search(
+        shard,
+        memory_release(shard, name, (uint64_t)(share * (double)memory_promised(shard, name))));
 }
 
 static enum err add_slice(struct shard *shard, struct prewrite record)
@@ -255,6 +265,7 @@ static enum err add_slice(struct shard *shard, struct prewrite record)
     }
     memory_release(shard, prewrite_name(&record), index_size);
     if (record.offset == begin) return err;
+    if (shard->memory.estimate_search != NULL) reserve_for_search(shard, &record, begin);
     end_slice(shard, &record, first_ordinal);
     return OK;
 }

@@ -72,11 +72,11 @@ static uint64_t chunk_count(struct shard *shard, const struct prewrite *prewrite
     return keydir_rank(subkeys, element_prefix(key, &prewrite->id, ELEMENT_CHUNK + 1)) - first;
 }
 
-/* A key takes at most twice as much in the index as in the log. */
+/* A key takes at most twice as much in the index as in the log, and typical text 8 times with a search index. */
 static void inherit(struct shard *shard, struct slice id, uint64_t log_size)
 {
     memory_release(shard, id, UINT64_MAX); /* It may have a lock in several databases. */
-    memory_promise(shard, id, 2 * log_size, true);
+    memory_promise(shard, id, (shard->memory.estimate_search != NULL ? 8 : 2) * log_size, true);
 }
 
 COLD void intents_inherit_promises(struct shard *shard)

@@ -163,6 +163,16 @@ uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size)
     return 0;
 }
 
+uint64_t memory_promised(const struct shard *shard, struct slice id)
+{
+    const struct promise *promises = (const void *)shard->memory.promises.data;
+    const uint64_t id_hash = promise_hash(id);
+    for (uint64_t i = 0; i < shard->memory.promises.size / sizeof *promises; i++) {
+        if (promises[i].id_hash == id_hash) return promises[i].size;
+    }
+    return 0;
+}
+
 void memory_reserve_for_search(struct shard *shard, uint64_t size)
 {
     if (size == 0 || shard->memory.estimate_search == NULL) return;
@@ -203,7 +213,7 @@ bool memory_throttles_writes(const struct shard *shard)
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     const uint64_t max = shard->memory.index_size_max;
     if (shard->memory.is_search_stalled ||
-        (shard->memory.search_reserved_size > 0 &&
+        (shard->memory.search_reserved_size > 0 && !shard->memory.is_search_paused &&
          shard->memory.search_reserved_size > memory_search_window(shard)))
         return true;
     /* A key takes at most twice as much in the index as in the log. */

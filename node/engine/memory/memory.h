@@ -59,6 +59,7 @@ struct memory {
     uint64_t search_reserved_size; /* For accepted writes that they have yet to follow. */
     uint64_t search_rebuild_size;  /* What those that are being rebuilt have yet to take. */
     bool is_search_stalled;        /* One of them waits for eviction. */
+    bool is_search_paused; /* One of them takes no keys, so writes would wait for it in vain. */
     bool is_defragmenting;
     struct store_defrag defrag;
     uint64_t defrag_ms;    /* No pass starts before this time. */
@@ -89,6 +90,8 @@ bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size
 void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is_inherited);
 /* Releases @size bytes of that promise, or all of it with UINT64_MAX. Returns how many there were. */
 uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size);
+/* What is left of the promise for @id. */
+uint64_t memory_promised(const struct shard *shard, struct slice id);
 /* Holds @size admitted bytes until the search indexes have followed the open batch. */
 void memory_reserve_for_search(struct shard *shard, uint64_t size);
 /* Writes wait while more than this is reserved, so that high estimates do not reject them. */
