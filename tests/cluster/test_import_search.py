@@ -8,13 +8,14 @@ import struct
 
 import harness
 from archiving import Archive
-from harness import Client
+from harness import Client, Cluster
 from importing import DONE, LATER, REFUSED, Redis, run
 from mirroring import Background
 from test_import_verify import Proxy
 from test_json_tools import TYPE, ToolsTest, content, indexes, module_id, rdb_string
-from test_upgrade import build_release, cluster_of
+from test_upgrade import TODAY, build_release, cluster_of, make_leader
 
+RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 TEXT, NUMERIC, GEO, TAG, VECTOR, GEOSHAPE = (1 << bit for bit in range(6))
 STORES_ALL, HAS_STOP_WORDS, HAS_SYNONYMS = 0x53, 0x8, 0x100
 FILMS = """ON JSON PREFIX 2 film: 7 LANGUAGE german SCORE 0.5 FILTER @n>0 NOFREQS STOPWORDS 1 und SCHEMA
@@ -145,6 +146,30 @@ class Files(MigrationTest):
         self.load(data, "--prune")
         self.assert_defined(self.ours, "idx", "SCHEMA n NUMERIC")
 
+    def test_an_index_that_precedes_a_flush_is_replaced(self):
+        self.ours.call("FLUSHDB")
+        self.assertEqual((1, 0), self.load(search_data(25, saved_hashes("idx", [("n", 0, NUMERIC, 0, -1)])))[0])
+        self.assert_defined(self.ours, "idx", "SCHEMA n NUMERIC")
+
+    def test_version_1_is_no_copy(self):
+        data = search_data(25, saved_hashes("i", [("t", 0, TEXT, 0, -1, 0, 1.0)]))
+        self.ours.call(*"FT.CREATE i VERSION 1 SCHEMA t TEXT".split())
+        counts, messages = self.load(data)
+        self.assertEqual((0, 0), counts)
+        self.assertIn("stemming", messages)
+        self.load(data, "--prune")
+        self.assert_defined(self.ours, "i", "SCHEMA t TEXT")
+
+        build_release("release-0.4")
+        mixed = self.enterContext(cluster_of(TODAY, TODAY, RELEASE_0_4, cluster_token="mixed")).start()
+        client = self.enterContext(mixed.nodes[0].client(60))
+        for leader in mixed.nodes[::2]:
+            make_leader(mixed, leader)
+            self.assertIn("release 0.5", self.migrate(mixed, self.file, code=REFUSED)[1])
+            client.call(*"FT.CREATE i SCHEMA t TEXT".split())
+            self.assertEqual((0, 1), self.migrate(mixed, self.file, "--prune", code=REFUSED)[0])
+            self.assertEqual("OK", client.call("FT.DROPINDEX", "i"))
+
     def test_omissions_are_named(self):
         counts, messages = self.load(search_data(25, saved_hashes("cars", [("t", 0, TEXT, 0, -1, 0, 1.0)], (1, "auto", 1, "g"))), code=REFUSED)
         self.assertEqual((1, 1), counts)
@@ -219,6 +244,25 @@ class Servers(MigrationTest):
         self.assertEqual(["altered", "created", "idx"], indexes(self.ours))
         self.assertEqual([1, b"h:1"], self.ours.call("FT.SEARCH", "altered", "@m:[5 5]", "NOCONTENT"))
 
+    def test_an_index_that_does_not_fit_fails_the_import_from_any_source(self):
+        small, client = self.connect(Cluster(1, cluster_token="small", segment_size="1mb", max_index_memory="4mb"))
+        hashes = [("HSET", f"h:{n}", "t", " ".join(f"{n}x{k}" for k in range(300))) for n in range(600)]
+        run(client, hashes)
+        run(self.ours, [("FLUSHDB",), "FT.CREATE idx SCHEMA t TEXT".split()])
+        backup, url = self.directory / "backup", self.start_redis()
+        self.report(self.source, "backup", "save", backup)
+        self.define(idx=reported(("t", "TEXT")))
+        self.file.write_bytes(b"REDIS0012\xf7" + search_data(25, saved_hashes("idx", [("t", 0, TEXT, 0, -1, 0, 1.0)])) + b"\xff" + bytes(8))
+        for source in [backup], [self.file], [url, "--no-follow"]:
+            self.assertIn("do not fit in the target's memory", self.migrate(small, *source, code=REFUSED)[1])
+            self.assertRaisesRegex(harness.ReplyError, "OOM", client.call, "FT.SEARCH", "idx", "*")
+            client.call("FT.DROPINDEX", "idx")
+
+        client.call("FLUSHDB")
+        run(self.ours, hashes)
+        self.report(self.source, "backup", "save", self.directory / "large")
+        self.assertRegex(self.kvctl(small, "import", self.directory / "large", code=REFUSED), "OOM|do not fit")
+
     def test_an_export_tolerates_only_rounding(self):
         self.make_target()
         text = r'{"v":[0.12345678901234566,-1.2345678901234568e-30],"s":"\",0.22345678901234567,","i":9007199254740993}'
@@ -253,9 +297,18 @@ class Clusters(MigrationTest):
         self.migrate(self.target, self.file)
         self.assert_same_indexes()
 
+    def test_a_backup_replaces_indexes_that_precede_a_flush_and_a_rerun_adds_aliases(self):
+        self.report(self.source, "backup", "save", self.file)
+        self.theirs.call("FT.CREATE", "new", "SCHEMA", "stale", "TAG")
+        self.theirs.call("FLUSHDB")
+        for _ in range(2):
+            self.assertEqual((3, 0), self.migrate(self.target, self.file)[0])
+            self.assert_same_indexes()
+            self.theirs.call("FT.ALIASDEL", "stays")
+
     def test_release_0_4_receives_only_its_own_version(self):
         build_release("release-0.4")
-        old = self.enterContext(cluster_of(os.path.join(harness.TOP, "build/release-0.4/bin"), cluster_token="old")).start()
+        old = self.enterContext(cluster_of(RELEASE_0_4, cluster_token="old")).start()
         run(self.ours, [("SELECT", 1), ("SET", "k", 1), ("FT.CREATE", "plain", "VERSION", 1, "SCHEMA", "t", "TEXT")])
         self.report(self.source, "backup", "save", self.file)
         self.migrate(old, self.file, "--source-db", 1, "--prune")

@@ -16,7 +16,7 @@
 
 #include "client/kvctl/backup/age.h"
 #include "client/kvctl/backup/temporary.h"
-#include "client/kvctl/copy/index_list.h"
+#include "client/kvctl/copy/target_index.h"
 #include "client/kvctl/copy/mirror.h"
 #include "node/types/rdb_function.h"
 #include "storage/backup.h"
@@ -413,6 +413,7 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
     if (ctl_import_connect(import) && target_open(&source.target)) {
         import_keys(&source);
         ctl_import_finish(import);
+        target_index_verify(&source.target, &import->indexes);
     }
     copy_close(&source.copy);
     target_close(&source.target);

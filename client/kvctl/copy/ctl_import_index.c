@@ -30,29 +30,15 @@ static void skip_definition(struct ctl_import *import, const struct index_defini
     buf_close(&text);
 }
 
-/* An index that @exists is dropped only for a valid definition. */
 static bool create(struct ctl_import *import, const struct index_definition *index, bool exists)
 {
     char why[CTL_IMPORT_WHY_SIZE] =
         "the source's FT.INFO omits the format of its vectors, unlike its RDB file";
     if (!index->lacks_vector_format && index_list_validate(index->stored, why) &&
-        (!exists || target_index_drop(import->target, index, why)) &&
-        target_index_create(import->target, index, false, why))
+        target_index_create(import->target, index, exists, why))
         return true;
     skip_definition(import, index, why);
     return false;
-}
-
-static void note_kept(struct ctl_import *import, const struct index_definition *index)
-{
-    char name[CTL_IMPORT_TEXT_SIZE];
-    if (!ctl_import_is_first_report(import, ctl_import_key_text(index->name, name))) return;
-    ctl_note(
-        import->ctl, &import->progress,
-        "warning: the search index \"%s\" already exists and keeps its definition, which may "
-        "differ "
-        "from the source's; to replace it, drop it with FT.DROPINDEX and run the command again",
-        name);
 }
 
 /* Returns true if the target's index is now a copy of @index. */
@@ -60,10 +46,9 @@ static bool copy_index(struct ctl_import *import, const struct index_definition 
 {
     char why[CTL_IMPORT_WHY_SIZE];
     const bool is_equal = exists && target_index_matches(import->target, index);
-    const bool is_kept = exists && !is_equal && !import->prunes &&
-                         !index_list_find(&import->indexes, index, NULL);
-    if (is_kept) {
-        note_kept(import, index);
+    bool is_copy = true;
+    if (exists && !is_equal && !import->prunes && !index_list_find(&import->indexes, index, NULL)) {
+        is_copy = target_index_offer(import->target, index);
     } else if (!is_equal && !create(import, index, exists)) {
         return false;
     }
@@ -72,7 +57,7 @@ static bool copy_index(struct ctl_import *import, const struct index_definition 
     if (index->has_synonyms)
         skip(import, index, "the synonyms of ",
              "FlashKV has none; list them in queries, as in (car|auto)");
-    return !is_kept;
+    return is_copy;
 }
 
 /* Drops the indexes that this run has copied, and that the source no longer has. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kvctl/copy/target_index.h"
 #include "storage/base/hash.h"
 
 #define IDLE_MS 1000
@@ -358,6 +359,7 @@ static void end(struct ctl_live *live, bool keeps_marker)
     char ledger[TARGET_NAME_SIZE];
     struct target *target = &live->target;
     room_require_confirmed(&live->room);
+    target_index_verify(target, &live->import->indexes);
     if (keeps_marker) {
         (void)target_commit(target, &live->saved); /* A failure is sticky. */
         target_finish(target, true);

@@ -110,7 +110,7 @@ static void put_items(struct buf *out, const struct slice *items, uint32_t count
 /* Appends what decides the results of searches. Servers add UNF by themselves, so it does not count. */
 static void put_meaning(const struct schema *schema, struct buf *out)
 {
-    buf_printf(out, "%u %s %a;", schema->type, schema->language, schema->score);
+    buf_printf(out, "%u %u %s %a;", schema->version, schema->type, schema->language, schema->score);
     buf_sized(out, schema->filter);
     buf_sized(out, schema->score_field);
     put_items(out, schema->prefixes, schema->prefix_count);

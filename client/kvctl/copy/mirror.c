@@ -313,6 +313,7 @@ void mirror_run(struct mirror *mirror)
     if (is_standby && import->exit == CTL_DONE)
         ctl_note(import->ctl, &import->progress, "to promote the standby, delete its key %s",
                  import->name);
+    mirror_verify_indexes(mirror);
 }
 
 void mirror_import(struct ctl_import *import, const struct ctl_args *args, const char *location,

@@ -137,6 +137,8 @@ void mirror_verify(struct mirror *mirror);
 void mirror_copy_indexes(struct mirror *mirror, bool prunes);
 /* Records that the target has the loaded state's definitions, so that its indexes are not rebuilt. */
 void mirror_assume_indexes(struct mirror *mirror);
+/* See target_index_verify(). */
+void mirror_verify_indexes(struct mirror *mirror);
 /* These consider only the indexes that the copy includes. The second compares their names. */
 bool mirror_target_has_index(struct mirror *mirror);
 bool mirror_has_same_indexes(struct mirror *mirror);

@@ -80,7 +80,7 @@ static bool is_well_formed(struct slice stored)
 
 /* False: @why has the target's error. */
 static bool copy_index(struct mirror *mirror, const struct index_definition *index, bool exists,
-                       char why[CTL_IMPORT_WHY_SIZE])
+                       bool prunes, char why[CTL_IMPORT_WHY_SIZE])
 {
     struct target *target = &mirror->target;
     struct index_definition sent;
@@ -88,18 +88,20 @@ static bool copy_index(struct mirror *mirror, const struct index_definition *ind
                          DATASET_BAD_INDEX))
         return true;
 
+    if (exists && !prunes) {
+        mirror->import->index_count += target_index_offer(target, index);
+        return true;
+    }
     mirror->import->index_count++;
     if (exists && index_list_find(&mirror->indexes, index, &sent) &&
         slice_equal(sent.stored, index->stored))
         return true;
-    return (!exists || target_index_drop(target, index, why)) &&
-           target_index_create(target, index, true, why);
+    return target_index_create(target, index, exists, why);
 }
 
 static bool update_indexes(struct mirror *mirror, const struct buf *source,
                            const struct buf *present, bool prunes, char why[CTL_IMPORT_WHY_SIZE])
 {
-    char name[CTL_IMPORT_TEXT_SIZE];
     struct index_definition index;
     for (struct reader in = reader_of(buf_slice(present));
          prunes && mirror_is_ok(mirror) && index_list_next(&in, &index);) {
@@ -110,16 +112,9 @@ static bool update_indexes(struct mirror *mirror, const struct buf *source,
     for (struct reader in = reader_of(buf_slice(source));
          mirror_is_ok(mirror) && index_list_next(&in, &index);) {
         const bool exists = index_list_find(present, &index, NULL);
-        if (exists && !prunes) {
-            ctl_note(mirror->import->ctl, &mirror->import->progress,
-                     "the search index \"%s\" already exists and keeps its definition; to replace "
-                     "it, drop it with FT.DROPINDEX and run the command again",
-                     ctl_import_key_text(index.name, name));
-        } else if (!copy_index(mirror, &index, exists, why) ||
-                   (mirror_is_ok(mirror) &&
-                    !target_index_add_aliases(&mirror->target, &index, why))) {
+        if (!copy_index(mirror, &index, exists, prunes, why) ||
+            (mirror_is_ok(mirror) && !target_index_add_aliases(&mirror->target, &index, why)))
             return false;
-        }
     }
     return true;
 }
@@ -155,6 +150,11 @@ void mirror_copy_indexes(struct mirror *mirror, bool prunes)
     }
     buf_close(&mirror->indexes);
     mirror->indexes = source;
+}
+
+void mirror_verify_indexes(struct mirror *mirror)
+{
+    if (includes_indexes(mirror)) target_index_verify(&mirror->target, &mirror->indexes);
 }
 
 void mirror_assume_indexes(struct mirror *mirror)

@@ -1,6 +1,9 @@
 #include "client/kvctl/copy/target_index.h"
 
+#include "client/kvctl/ctl_util.h"
 #include "node/search/schema.h"
+
+#define BUILD_POLL_MS 100
 
 uint64_t target_index_list(struct target *target, uint8_t database, struct buf *list)
 {
@@ -22,7 +25,11 @@ static const struct resp_node *query_info(struct target *target,
 bool target_index_matches(struct target *target, const struct index_definition *index)
 {
     struct buf stored = {0};
-    const bool is_same = index_list_read_info(query_info(target, index), &stored) &&
+    const struct resp_node *info = query_info(target, index);
+    const bool is_complete = index_list_read_info(info, &stored);
+    /* Release 0.4 lacks the field. */
+    if (ctl_redis_field(info, "stemming")->integer == 0) stored.data[0] = SCHEMA_VERSION_1;
+    const bool is_same = is_complete &&
                          index_list_are_equivalent(buf_slice(&stored), index->stored);
     buf_close(&stored);
     return is_same;
@@ -77,12 +84,12 @@ static bool create(struct target *target, const struct index_definition *index, 
     return is_done;
 }
 
-bool target_index_create(struct target *target, const struct index_definition *index,
-                         bool keeps_version, char why[CTL_IMPORT_WHY_SIZE])
+static bool create_same_version(struct target *target, const struct index_definition *index,
+                                char why[CTL_IMPORT_WHY_SIZE])
 {
-    const uint8_t version = keeps_version ? index->stored.data[0] : 0;
+    const uint8_t version = index->stored.data[0];
     if (create(target, index, version, why)) return true;
-    if (version == 0 || strstr(why, "'VERSION'") == NULL) return false;
+    if (strstr(why, "'VERSION'") == NULL) return false;
 
     /* Release 0.4 lacks the option, and has only version 1. */
     if (version == SCHEMA_VERSION_1) return create(target, index, 0, why);
@@ -90,6 +97,73 @@ bool target_index_create(struct target *target, const struct index_definition *i
                    "the search index \"%s\" needs release 0.5 or later: upgrade the target",
                    ctl_import_key_text(index->name, (char[CTL_IMPORT_TEXT_SIZE]){0}));
     return false;
+}
+
+bool target_index_create(struct target *target, const struct index_definition *index, bool exists,
+                         char why[CTL_IMPORT_WHY_SIZE])
+{
+    /* FT.CREATE validates the definition before it looks up the name. */
+    if (!create_same_version(target, index, why)) return false;
+    return !exists ||
+           (target_index_drop(target, index, why) && create_same_version(target, index, why));
+}
+
+bool target_index_offer(struct target *target, const struct index_definition *index)
+{
+    char why[CTL_IMPORT_WHY_SIZE];
+    char name[CTL_IMPORT_TEXT_SIZE];
+    struct ctl_import *import = target->import;
+    if (create_same_version(target, index, why) && target_index_matches(target, index)) return true;
+    if (ctl_import_is_first_report(import, ctl_import_key_text(index->name, name)))
+        ctl_note(import->ctl, &import->progress,
+                 "warning: the search index \"%s\" already exists and keeps its definition%s, "
+                 "which may differ from the source's in fields, options or stemming; to replace "
+                 "it, drop it with FT.DROPINDEX and run the command again",
+                 name, import->is_dry_run ? " (unless it precedes a flush)" : "");
+    return false;
+}
+
+static bool is_building(struct target *target, const struct index_definition *index)
+{
+    const struct resp_node *info = query_info(target, index);
+    const struct resp_node *status = ctl_redis_field(ctl_redis_field(info, "Index Errors"),
+                                                     "background indexing status");
+    return ctl_redis_field(info, "indexing")->integer != 0 &&
+           !slice_has_prefix(status->text, slice_text("OOM"));
+}
+
+/* FT.INFO may describe a follower, so a search decides. Its timeout begins once the index is current. */
+static bool lacks_memory(struct target *target, const struct index_definition *index)
+{
+    const struct resp_node *reply = target_try(
+        target, ctl_import_target(target->import, index->database),
+        TARGET_COMMAND("FT.SEARCH", index->name, slice_text("*"), slice_text("NOCONTENT"),
+                       slice_text("TIMEOUT"), slice_text("1")));
+    return reply->kind == RESP_ERROR && slice_has_prefix(reply->text, slice_text("OOM"));
+}
+
+void target_index_verify(struct target *target, const struct buf *list)
+{
+    static const char note[] = "waiting for the target to build its search indexes";
+    char name[CTL_IMPORT_TEXT_SIZE];
+    char what[2 * CTL_IMPORT_TEXT_SIZE];
+    struct ctl_import *import = target->import;
+    struct index_definition index;
+    if (import->is_dry_run) return;
+    for (struct reader in = reader_of(buf_slice(list));
+         target_is_ok(target) && index_list_next(&in, &index);) {
+        while (is_building(target, &index) && ctl_import_is_running(import)) {
+            if (ctl_import_is_first_report(import, note))
+                ctl_note(import->ctl, &import->progress, "%s", note);
+            ctl_sleep_ms(BUILD_POLL_MS);
+        }
+        if (!lacks_memory(target, &index)) continue;
+        (void)snprintf(what, sizeof what, "the contents of the search index \"%s\"",
+                       ctl_import_key_text(index.name, name));
+        ctl_import_skip_index(import, what,
+                              "they do not fit in the target's memory, so its searches fail; raise "
+                              "memory-limit, or drop an index");
+    }
 }
 
 bool target_index_add_aliases(struct target *target, const struct index_definition *index,

@@ -9,15 +9,20 @@
 /* Adds the names of the indexes in the database that receives the source's @database, and returns their number. A
  * target that rejects FT._LIST, as release 0.3 does, has none. */
 uint64_t target_index_list(struct target *target, uint8_t database, struct buf *list);
-/* Whether the target's index with that name has an equivalent definition. */
+/* Whether the target's index with that name has an equivalent definition, of the same version. */
 bool target_index_matches(struct target *target, const struct index_definition *index);
+/* For an index whose name the target has. FT.CREATE replaces one that precedes a flush; any other stays. Returns true
+ * if the target then has a copy of @index, and otherwise warns. */
+bool target_index_offer(struct target *target, const struct index_definition *index);
+/* Waits until the indexes in @list are built, and reports those that do not fit in memory as skipped. */
+void target_index_verify(struct target *target, const struct buf *list);
 
 /* These return false if the target rejects a command, and then set @why. */
 bool target_index_drop(struct target *target, const struct index_definition *index,
                        char why[CTL_IMPORT_WHY_SIZE]);
-/* Unless @keeps_version, the target chooses the version of the definition. */
-bool target_index_create(struct target *target, const struct index_definition *index,
-                         bool keeps_version, char why[CTL_IMPORT_WHY_SIZE]);
+/* If an index with that name @exists, it is dropped, but only for a definition that the target accepts. */
+bool target_index_create(struct target *target, const struct index_definition *index, bool exists,
+                         char why[CTL_IMPORT_WHY_SIZE]);
 /* Points the aliases of @index to it. */
 bool target_index_add_aliases(struct target *target, const struct index_definition *index,
                               char why[CTL_IMPORT_WHY_SIZE]);
