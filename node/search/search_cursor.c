@@ -218,16 +218,18 @@ static void require_room(struct eval *task, uint64_t owner, uint64_t size)
 {
     uint32_t count = 0;
     uint32_t own_count = 0;
+    uint64_t own_size = size;
     EACH_CURSOR(cursor, task->core)
     {
         count++;
         own_count += cursor->owner == owner;
         size += cursor->bytes.size;
+        if (cursor->owner == owner) own_size += cursor->bytes.size;
     }
     if (count >= SEARCH_CURSORS_MAX || own_count >= SEARCH_CURSORS_MAX / 2)
         task_fail(task, "TOOBIG too many cursors are open: read them to the end, delete them with "
                         "FT.CURSOR DEL, or lower their MAXIDLE");
-    if (size > size_limit(task->shard))
+    if (size > size_limit(task->shard) || own_size > size_limit(task->shard) / 4 * 3)
         task_fail(task, "OOM the unread rows of cursors exceed their share of memory-limit: load "
                         "fewer fields or rows, or delete other cursors with FT.CURSOR DEL");
 }

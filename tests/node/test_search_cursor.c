@@ -122,6 +122,21 @@ TEST(search_cursor, their_memory_is_limited)
     fixture_close(&node);
 }
 
+TEST(search_cursor, one_user_leaves_memory_for_others)
+{
+    open_with_documents();
+    ask("EVAL \"redis.call('HSET', KEYS[1], 't', ('x'):rep(1000000))\" 1 k6");
+    node.config.memory_size = 64 * MIB;
+    for (int user = 0; user < 2; user++) {
+        ask("ACL SETUSER u%d on nopass ~* +@all", user);
+        ask("AUTH u%d any", user);
+        for (int i = 0; i < (user == 0 ? 3 : 1); i++)
+            EXPECT_HAS(open_cursor("COUNT 1 LOAD 1 @t"), "6 ");
+        EXPECT_HAS(ask("FT.AGGREGATE i * LOAD 1 @t WITHCURSOR COUNT 1"), "OOM the unread rows");
+    }
+    fixture_close(&node);
+}
+
 TEST(search_cursor, a_read_whose_reply_is_lost_is_not_sent_again)
 {
     struct pending_queue queue = {0};
