@@ -187,11 +187,11 @@ static bool parse_modifiers(struct arguments *arguments, struct schema_field *fi
     }
 }
 
-static bool parse_path(const struct document_context *context, const struct schema *schema,
+static bool parse_path(const struct document_context *context, struct schema *schema,
                        struct schema_field *field, char *error)
 {
     char reason[DOCUMENT_ERROR_SIZE];
-    field->path = jsonpath_parse(context, field->identifier, reason);
+    field->path = jsonpath_parse_budgeted(context, field->identifier, &schema->regex_cost, reason);
     if (field->path == NULL)
         return arguments_fail(error, "Invalid JSONPath '%.*s': %s",
                               ARGUMENTS_SHOW(field->identifier), reason);
@@ -199,7 +199,7 @@ static bool parse_path(const struct document_context *context, const struct sche
 }
 
 static bool parse_field(const struct document_context *context, struct arguments *arguments,
-                        const struct schema *schema, struct schema_field *field)
+                        struct schema *schema, struct schema_field *field)
 {
     *field = (struct schema_field){.weight = 1,
                                    .folding = schema->folding,

@@ -90,6 +90,7 @@ struct schema {
     struct slice score_field;
     struct schema_field *fields;
     uint32_t field_count;
+    uint64_t regex_cost;    /* Of all paths: replicas parse a definition without pausing. */
     uint64_t created_index; /* The log index of shard 0 at its creation. */
 };
 

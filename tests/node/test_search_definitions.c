@@ -181,3 +181,17 @@ TEST(search_definitions, without_the_write_category_a_user_only_searches)
     EXPECT_TEXT(find("*"), "1 b:1");
     fixture_close(&node);
 }
+
+TEST(search_definitions, their_regular_expressions_share_a_budget)
+{
+    static const char wide[] = "'$[?(@=~\"(?i)[a-\xf4\x8f\xbf\xbf][b-\xf4\x8f\xbf\xbf]\")]'";
+    fixture_open_sized(&node, MIB);
+    EXPECT_HAS(ask("FT.CREATE i ON JSON SCHEMA %s AS a TAG %s AS b TAG", wide, wide),
+               "at most 16 regular");
+    EXPECT_TEXT(ask("FT.CREATE i ON JSON SCHEMA %s AS a TAG", wide), "OK");
+    ask("FT.CREATE j ON JSON SCHEMA $.n NUMERIC");
+    for (int i = 0; i <= 16; i++)
+        EXPECT_HAS(ask("FT.ALTER j SCHEMA ADD '$[?(@=~\"a%d\")]' TAG", i),
+                   i < 16 ? "OK" : "at most 16 regular");
+    fixture_close(&node);
+}

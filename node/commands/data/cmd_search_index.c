@@ -35,6 +35,19 @@ void cmd_ft_list(struct eval *eval)
     (void)list_indexes(eval, eval->out);
 }
 
+static void charge(void *work, uint64_t units)
+{
+    work_charge(work, units);
+}
+
+/* This cannot pause, but its work counts toward the end of the iteration. */
+static bool parse(const struct eval *eval, struct arena *arena, struct slice definition,
+                  struct schema *schema, char error[ARGUMENTS_ERROR_SIZE])
+{
+    const struct document_context context = {arena, charge, &eval->shard->work};
+    return schema_parse(&context, definition, schema, error);
+}
+
 static bool selector_covers(const struct user_selector *selector, const struct schema *schema,
                             uint8_t need)
 {
@@ -52,8 +65,7 @@ bool cmd_search_permits(struct eval *eval, struct slice definition, uint8_t need
     const struct user *user = eval->session->user;
     const uint32_t place = catalog_index(eval->command, NULL);
     bool permits = user != NULL && user->is_unrestricted;
-    if (!permits && user != NULL &&
-        schema_parse(&(struct document_context){.arena = &arena}, definition, &schema, error)) {
+    if (!permits && user != NULL && parse(eval, &arena, definition, &schema, error)) {
         for (uint32_t i = 0; i < user->selector_count && !permits; i++) {
             const struct user_selector *selector = &user->selectors[i];
             permits = user_has_command(selector, place) &&
@@ -150,8 +162,7 @@ void cmd_ft_create(struct eval *eval)
     /* A flush that is in flight precedes it. */
     schema_encode(version, arguments.at, arguments.left, store_last_index(eval->shard->store) + 1,
                   definition);
-    if (!schema_parse(&(struct document_context){.arena = &arena}, buf_slice(definition), &schema,
-                      error)) {
+    if (!parse(eval, &arena, buf_slice(definition), &schema, error)) {
         eval_error(eval, error);
     } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ) &&
                eval_allows_json(eval)) {
@@ -166,10 +177,8 @@ static bool append_fields(struct eval *eval, struct arena *arena, uint32_t first
                           struct buf *definition)
 {
     char error[ARGUMENTS_ERROR_SIZE];
-    const struct document_context context = {.arena = arena};
     struct schema schema;
-    if (!schema_parse(&context, buf_slice(definition), &schema, error))
-        return eval_error(eval, error);
+    if (!parse(eval, arena, buf_slice(definition), &schema, error)) return eval_error(eval, error);
     const uint32_t old_count = schema_declared_count(&schema);
     const uint64_t first_offset = definition->size + sizeof(uint32_t);
 
@@ -180,8 +189,7 @@ static bool append_fields(struct eval *eval, struct arena *arena, uint32_t first
         buf_sized(definition, eval->args[i]);
     }
     work_charge(&eval->shard->work, definition->size / 32);
-    if (!schema_parse(&context, buf_slice(definition), &schema, error))
-        return eval_error(eval, error);
+    if (!parse(eval, arena, buf_slice(definition), &schema, error)) return eval_error(eval, error);
 
     /* A word such as SORTABLE would change the last of the old fields. */
     if (schema_declared_count(&schema) > old_count &&

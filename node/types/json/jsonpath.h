@@ -20,6 +20,11 @@ struct jsonpath_matches {
 /* Compiles @text into the arena, and borrows nothing from it. NULL: @error says why, without an error code. */
 const struct jsonpath *jsonpath_parse(const struct document_context *context, struct slice text,
                                       char error[DOCUMENT_ERROR_SIZE]);
+/* Likewise, for the paths of an index, whose regular expressions share one budget. @regex_cost is the part that
+ * earlier paths have used; NULL: there is no budget. */
+const struct jsonpath *jsonpath_parse_budgeted(const struct document_context *context,
+                                               struct slice text, uint64_t *regex_cost,
+                                               char error[DOCUMENT_ERROR_SIZE]);
 bool jsonpath_is_legacy(const struct jsonpath *path);
 bool jsonpath_is_root(const struct jsonpath *path);
 /* True if @path uses =~, which release 0.4 cannot parse. */

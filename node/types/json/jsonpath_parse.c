@@ -21,6 +21,7 @@ struct compiler {
     struct jsonpath *path;
     struct step_list steps, operand_steps;
     struct buf *scratch;                  /* NULL until it is needed. */
+    uint64_t *regex_cost;                 /* See jsonpath_parse_budgeted(). */
     struct jsonpath_regex_engine *engine; /* Likewise. */
     bool exceeds_limit;
 };
@@ -230,6 +231,9 @@ static bool parse_regex(struct compiler *compiler, struct jsonpath_instruction *
     if (compiler->engine == NULL)
         compiler->engine = jsonpath_regex_engine(compiler->context, &compiler->exceeds_limit);
     const struct slice pattern = document_string(compiler->context, test->operands[1].literal);
+    if (compiler->regex_cost != NULL && !jsonpath_regex_add_cost(pattern, compiler->regex_cost))
+        return fail(compiler, "an index has at most 16 regular expressions, and fewer if they "
+                              "ignore case in wide ranges");
     test->regex = jsonpath_regex_compile(compiler->engine, pattern, &compiler->problem);
     return test->regex != NULL;
 }
@@ -331,8 +335,9 @@ static bool compile(struct compiler *compiler)
     return compiler->problem == NULL;
 }
 
-const struct jsonpath *jsonpath_parse(const struct document_context *context, struct slice text,
-                                      char error[DOCUMENT_ERROR_SIZE])
+const struct jsonpath *jsonpath_parse_budgeted(const struct document_context *context,
+                                               struct slice text, uint64_t *regex_cost,
+                                               char error[DOCUMENT_ERROR_SIZE])
 {
     static const struct jsonpath root = {.text = {(const uint8_t *)"$", 1}};
     static const struct jsonpath legacy_root = {.text = {(const uint8_t *)"$", 1},
@@ -352,10 +357,19 @@ const struct jsonpath *jsonpath_parse(const struct document_context *context, st
     struct jsonpath *path = arena_alloc(context->arena, sizeof *path);
     *path = (struct jsonpath){.text = slice_of(copy, prefix_size + text.size),
                               .is_legacy = is_legacy};
-    struct compiler compiler = {
-        .context = context, .at = copy + 1, .end = copy + path->text.size, .path = path};
+    struct compiler compiler = {.context = context,
+                                .at = copy + 1,
+                                .end = copy + path->text.size,
+                                .path = path,
+                                .regex_cost = regex_cost};
     if (compile(&compiler)) return path;
     (void)snprintf(error, DOCUMENT_ERROR_SIZE, "invalid path: %s at column %d", compiler.problem,
                    (int)(compiler.at - copy) - (int)prefix_size + 1);
     return NULL;
+}
+
+const struct jsonpath *jsonpath_parse(const struct document_context *context, struct slice text,
+                                      char error[DOCUMENT_ERROR_SIZE])
+{
+    return jsonpath_parse_budgeted(context, text, NULL, error);
 }

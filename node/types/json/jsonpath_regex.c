@@ -17,6 +17,7 @@
 #define STEPS_PER_ITEM 32u
 #define STEPS_PER_FOLD 2u
 #define UNINTERRUPTED_STEPS_MAX (8u * MIB)
+#define COMPILE_STEPS_MIN (UNINTERRUPTED_STEPS_MAX / 16) /* Repeated groups make long code. */
 
 #define OPTIONS                                                                                    \
     (PCRE2_UTF | PCRE2_UCP | PCRE2_DOLLAR_ENDONLY | PCRE2_NEVER_BACKSLASH_C |                      \
@@ -116,6 +117,16 @@ static uint64_t folding_steps(const char *pattern, uint64_t size)
             range_size = 0x110000;
     }
     return ignores_case ? STEPS_PER_FOLD * range_count * range_size : 0;
+}
+
+bool jsonpath_regex_add_cost(struct slice pattern, uint64_t *cost)
+{
+    char terminated[JSONPATH_REGEX_SIZE_MAX + 1] = {0};
+    if (pattern.size > JSONPATH_REGEX_SIZE_MAX) return false;
+    memcpy(terminated, pattern.data, pattern.size);
+    const uint64_t steps = folding_steps(terminated, pattern.size);
+    *cost += steps > COMPILE_STEPS_MIN ? steps : COMPILE_STEPS_MIN;
+    return *cost <= UNINTERRUPTED_STEPS_MAX;
 }
 
 /* Of the special groups, only those with a name or with flags are supported. */

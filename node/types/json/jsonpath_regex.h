@@ -16,6 +16,9 @@ struct jsonpath_regex_engine; /* Memory that successive calls reuse. */
 /* Keeps both arguments. A call that exceeds a limit sets the flag, and a match ends as soon as the flag is set. */
 struct jsonpath_regex_engine *jsonpath_regex_engine(const struct document_context *context,
                                                     bool *exceeds_limit);
+/* Adds the cost of compiling @pattern to @cost. False if the sum is too much for a caller that cannot pause. The cost
+ * does not depend on the version of PCRE2, so all replicas agree. */
+bool jsonpath_regex_add_cost(struct slice pattern, uint64_t *cost);
 /* The result is in the arena. NULL: @problem says why. */
 const struct jsonpath_regex *jsonpath_regex_compile(struct jsonpath_regex_engine *engine,
                                                     struct slice pattern, const char **problem);
