@@ -207,7 +207,8 @@ static bool parse_expression(struct aggregate *aggregate, struct arguments *argu
 {
     struct slice text;
     if (!arguments_text(arguments, "APPLY or FILTER", &text) ||
-        !expression_parse(aggregate->context, text, &step->expression, arguments->error))
+        !expression_parse(aggregate->context, text, aggregate->version, &step->expression,
+                          arguments->error))
         return false;
     for (uint32_t i = 0; i < step->expression.count; i++) {
         struct expression_step *part = &step->expression.steps[i];

@@ -1,5 +1,8 @@
 #include "node/search/cell_codec.h"
 
+#include <math.h>
+
+#define NUMBER_FLAG 64u
 #define FALSE_FLAG 128u
 #define HEADER_SIZE 13u
 #define SIGN_BIT (UINT64_C(1) << 63)
@@ -33,7 +36,8 @@ static void encode_one(const struct document_context *context, const struct cell
     const uint64_t size = cell->kind <= CELL_TEXT ? cell->text.size : 0;
     document_charge(context, size / 512);
     uint8_t *bytes = buf_extend(out, HEADER_SIZE + size);
-    bytes[0] = (uint8_t)(cell->kind | (cell->is_false ? FALSE_FLAG : 0));
+    bytes[0] = (uint8_t)(cell->kind | (cell->is_false ? FALSE_FLAG : 0) |
+                         (cell->sorts_as_number ? NUMBER_FLAG : 0));
     put_u64(bytes + 1, bits_of(cell->number));
     put_u32(bytes + 9, (uint32_t)size);
     if (size > 0) memcpy(bytes + HEADER_SIZE, cell->text.data, size);
@@ -56,10 +60,12 @@ void cell_encode(const struct document_context *context, const struct cell *cell
 void cell_encode_canonical(const struct document_context *context, const struct cell *cell,
                            struct buf *out)
 {
-    /* Adding zero removes the sign of -0. */
-    const struct cell canonical = cell->kind == CELL_NUMBER
-                                      ? cell_number(cell->number + 0.0)
-                                      : (struct cell){.kind = cell->kind, .text = cell->text};
+    struct cell canonical = {.kind = cell->kind, .text = cell->text};
+    if (cell->kind == CELL_NUMBER) {
+        canonical.number = cell->number + 0.0; /* That removes the sign of -0. */
+        if (fabs(cell->number) < CELL_INTEGER_END && cell_rounding_error(cell) == 0)
+            canonical.text.size = 0;
+    }
     cell_encode(context, &canonical, out);
 }
 
@@ -67,13 +73,16 @@ void cell_encode_canonical(const struct document_context *context, const struct 
 static struct cell decode_one(struct reader *reader)
 {
     const uint8_t tag = reader_u8(reader);
-    const uint32_t kind = tag % FALSE_FLAG;
+    const uint32_t kind = tag % NUMBER_FLAG;
     const double number = cell_read_double(reader);
     const struct slice text = reader_sized(reader);
     reader->bad |= kind > CELL_NONE || cell_number(number).kind == CELL_NONE;
     if (reader->bad || kind == CELL_NONE) return cell_none();
-    return (struct cell){
-        .kind = kind, .is_false = tag >= FALSE_FLAG, .number = number, .text = text};
+    return (struct cell){.kind = kind,
+                         .is_false = tag >= FALSE_FLAG,
+                         .sorts_as_number = (tag & NUMBER_FLAG) != 0,
+                         .number = number,
+                         .text = text};
 }
 
 struct cell cell_decode(const struct document_context *context, struct reader *reader)
@@ -111,6 +120,8 @@ static void put_text_key(const struct document_context *context, struct slice te
 void cell_put_sort_key(const struct document_context *context, const struct cell *cell,
                        bool is_descending, struct buf *out)
 {
+    const struct cell value = cell->sorts_as_number ? cell_to_number(cell) : *cell;
+    cell = &value;
     const bool reverses_kind = is_descending && cell->kind != CELL_NONE;
     buf_u8(out, (uint8_t)(reverses_kind ? CELL_LIST - cell->kind : cell->kind));
     if (cell->kind == CELL_TEXT)
@@ -119,4 +130,8 @@ void cell_put_sort_key(const struct document_context *context, const struct cell
 
     const uint64_t bits = bits_of((is_descending ? -cell->number : cell->number) + 0.0);
     buf_u64(out, __builtin_bswap64(bits >= SIGN_BIT ? ~bits : bits | SIGN_BIT));
+    if (fabs(cell->number) < CELL_EXACT_END) return;
+
+    const int error = is_descending ? -cell_rounding_error(cell) : cell_rounding_error(cell);
+    buf_u32(out, __builtin_bswap32((uint32_t)(error - INT16_MIN)));
 }

@@ -1,6 +1,7 @@
 /* cell_codec.h - cells as bytes: for other shards, for hash tables, and for sorting.
  *
- *   cell   u8 enum cell_kind, plus 128 for cell.is_false   double number   sized text, or the sized items of a list */
+ *   cell   u8 enum cell_kind, plus 128 for cell.is_false and 64 for cell.sorts_as_number
+ *          double number   sized text, or the sized items of a list */
 #ifndef KV_SEARCH_CELL_CODEC_H
 #define KV_SEARCH_CELL_CODEC_H
 
@@ -31,7 +32,8 @@ void cell_encode_canonical(const struct document_context *context, const struct 
 /* Returns a valid cell even if the bytes are malformed. It borrows from them and from the arena. */
 struct cell cell_decode(const struct document_context *context, struct reader *reader);
 
-/* Appends bytes that sort as cell_compare() does, whatever follows them. They cannot be decoded. */
+/* Appends bytes that sort as cell_compare() does, whatever follows them, but heed cell.sorts_as_number.
+ * They cannot be decoded. */
 void cell_put_sort_key(const struct document_context *context, const struct cell *cell,
                        bool is_descending, struct buf *out);
 

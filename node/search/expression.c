@@ -47,6 +47,7 @@ static const uint8_t null_literal[1];
 
 struct parser {
     const struct document_context *context;
+    enum schema_version version;
     struct slice rest;
     struct buf *steps, *stack; /* Of struct expression_step. */
     char *error;
@@ -104,11 +105,18 @@ static struct expression_step *top_of(const struct parser *parser)
     return (void *)(stack->data + stack->size - sizeof(struct expression_step));
 }
 
+/* In release 0.4, `!` binds as tightly as the unary minus. */
+static uint32_t precedence_of(const struct parser *parser, enum operation operation)
+{
+    const bool is_tight = operation == NOT && parser->version == SCHEMA_VERSION_1;
+    return operations[is_tight ? NEGATE : operation].precedence;
+}
+
 /* Moves the operators of at least @precedence to the output. A group stops that. */
 static void reduce(const struct parser *parser, uint32_t precedence)
 {
     for (const struct expression_step *top = top_of(parser);
-         top != NULL && operations[top->operation].precedence >= precedence; top = top_of(parser)) {
+         top != NULL && precedence_of(parser, top->operation) >= precedence; top = top_of(parser)) {
         emit(parser, *top);
         parser->stack->size -= sizeof *top;
     }
@@ -190,7 +198,7 @@ static bool parse_operand(struct parser *parser)
         if (words_is_separator(byte) && byte != '.' && (step.is_property || !is_sign)) break;
     }
     step.constant = cell_text(slice_of(rest.data + step.is_property, size - step.is_property));
-    if (!step.is_property) step.constant = cell_number(cell_as_number(&step.constant));
+    if (!step.is_property) step.constant = cell_to_number(&step.constant);
     if (step.constant.kind == CELL_NONE) return fail(parser);
     skip(parser, size);
     emit(parser, step);
@@ -227,9 +235,11 @@ static bool parse_infix(struct parser *parser)
 }
 
 bool expression_parse(const struct document_context *context, struct slice text,
-                      struct expression *expression, char error[ARGUMENTS_ERROR_SIZE])
+                      enum schema_version version, struct expression *expression,
+                      char error[ARGUMENTS_ERROR_SIZE])
 {
     struct parser parser = {.context = context,
+                            .version = version,
                             .rest = text.size > 0 ? text : slice_text(""),
                             .steps = arena_buf(context->arena),
                             .stack = arena_buf(context->arena),
@@ -267,10 +277,13 @@ static bool compare(enum operation operation, struct cell a, struct cell b)
     if (a.text.data == null_literal || b.text.data == null_literal)
         return operation == (a.kind == b.kind ? EQUAL : UNEQUAL);
     if (a.kind != b.kind) {
-        a = cell_number(cell_as_number(&a));
-        b = cell_number(cell_as_number(&b));
+        a = cell_to_number(&a);
+        b = cell_to_number(&b);
     }
     if (a.kind > CELL_TEXT || b.kind > CELL_TEXT) return operation == UNEQUAL;
+    /* If one number may have been rounded, so is the other. */
+    if (a.kind == CELL_NUMBER && (a.text.size == 0 || b.text.size == 0))
+        a.text.size = b.text.size = 0;
     /* The operands have been charged for. */
     const int order = cell_compare(&(struct document_context){0}, &a, &b, false);
     if (order == 0) return operation == EQUAL || operation == AT_MOST || operation == AT_LEAST;
@@ -293,6 +306,20 @@ static double apply_binary(enum operation operation, const struct cell *a, const
     case MODULO: return fmod(x, y);
     default: return isnan(x + y) ? NAN : pow(x, y);
     }
+}
+
+/* A large integer stays exact. */
+static struct cell negate(const struct document_context *context, const struct cell *cell)
+{
+    const struct cell value = cell_to_number(cell);
+    if (value.text.size == 0) return cell_number(-cell_as_number(&value));
+    if (value.number < 0)
+        return cell_spelled(-value.number, slice_of(value.text.data + 1, value.text.size - 1));
+
+    uint8_t *text = arena_alloc(context->arena, value.text.size + 1);
+    text[0] = '-';
+    memcpy(text + 1, value.text.data, value.text.size);
+    return cell_spelled(-value.number, slice_of(text, value.text.size + 1));
 }
 
 struct cell expression_evaluate(const struct document_context *context,
@@ -322,7 +349,7 @@ struct cell expression_evaluate(const struct document_context *context,
             *top = cell_number(apply_binary(operation, top, top + 1));
         } else {
             document_charge(context, 1);
-            *top = cell_number(operation == NOT ? !expression_is_true(top) : -cell_as_number(top));
+            *top = operation == NOT ? cell_number(!expression_is_true(top)) : negate(context, top);
         }
     }
     return stack[0].kind == CELL_NONE ? cell_none() : stack[0];

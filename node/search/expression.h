@@ -5,7 +5,7 @@
 
 #include "node/search/arguments.h"
 #include "node/search/cell.h"
-#include "node/types/json/document.h"
+#include "node/search/schema.h"
 
 #define EXPRESSION_SIZE_MAX (64u * 1024u)
 #define EXPRESSION_MEMORY_MAX (64u * 1024u * 1024u) /* Bytes that one evaluation may allocate. */
@@ -29,7 +29,8 @@ struct expression {
 
 /* @expression borrows from @text and the arena. False: @error has the reply. */
 bool expression_parse(const struct document_context *context, struct slice text,
-                      struct expression *expression, char error[ARGUMENTS_ERROR_SIZE]);
+                      enum schema_version version, struct expression *expression,
+                      char error[ARGUMENTS_ERROR_SIZE]);
 /* Arithmetic on anything but numbers gives no value, and a comparison with no value is false, except for !=. The
  * result borrows from @row, @expression or the arena of @context, which need not be the one that parsed it. */
 struct cell expression_evaluate(const struct document_context *context,

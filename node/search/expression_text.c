@@ -62,8 +62,8 @@ static struct cell upper(struct expression_call *call)
 /* As in Redis, a fraction has 12 significant digits. */
 static struct slice text_of(const struct cell *cell, char room[CELL_TEXT_SIZE])
 {
-    if (cell->kind != CELL_NUMBER ||
-        (cell->number == trunc(cell->number) && fabs(cell->number) < 0x1p63))
+    if (cell->kind != CELL_NUMBER || cell->text.size > 0 ||
+        (cell->number == trunc(cell->number) && fabs(cell->number) < CELL_INTEGER_END))
         return cell_as_text(cell, room);
     (void)snprintf(room, CELL_TEXT_SIZE, "%.12g", cell->number);
     return slice_text(room);

@@ -48,7 +48,8 @@ const struct index_filter *index_filter_parse(const struct document_context *con
 {
     struct index_filter *filter = arena_alloc(context->arena, sizeof *filter);
     *filter = (struct index_filter){0};
-    if (!expression_parse(context, schema->filter, &filter->expression, error)) return NULL;
+    if (!expression_parse(context, schema->filter, schema->version, &filter->expression, error))
+        return NULL;
     filter->properties = arena_alloc(context->arena,
                                      filter->expression.count * sizeof *filter->properties);
     for (uint32_t i = 0; i < filter->expression.count; i++) {
@@ -75,7 +76,8 @@ static struct cell load_json(const struct document_context *context,
     case DOCUMENT_BOOLEAN: return cell_number(value.data[0] == 't');
     case DOCUMENT_STRING: return cell_text(document_string(context, value));
     default:
-        return document_is_number(value) ? cell_number(document_number(value)) : cell_text(value);
+        return document_is_number(value) ? cell_spelled(document_number(value), value)
+                                         : cell_text(value);
     }
 }
 

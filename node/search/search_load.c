@@ -12,8 +12,6 @@
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
 
-#define EXACT_INTEGER_END 0x1p53
-
 /* ---- keys ------------------------------------------------------------------------------------ */
 
 /* The value of one key, which is read when it is first needed. */
@@ -56,7 +54,7 @@ static struct slice first_scalar(const struct document_context *context,
     return slice_text("null");
 }
 
-/* An index of version 1 returns each value as it is spelled, and distinguishes all integers. */
+/* An index of version 1 has each value as text. */
 static struct cell cell_of_json(const struct search *search, const struct search_column *column,
                                 struct slice value)
 {
@@ -70,11 +68,8 @@ static struct cell cell_of_json(const struct search *search, const struct search
         return is_spelled ? (struct cell){.kind = CELL_TEXT, .is_false = is_false, .text = value}
                           : cell_number(!is_false);
     }
-    struct cell cell = cell_number(document_number(value));
-    if (is_spelled && kind == DOCUMENT_INTEGER && fabs(cell.number) >= EXACT_INTEGER_END)
-        return cell_text(value);
-    if (is_spelled || kind == DOCUMENT_INTEGER) cell.text = value;
-    return cell;
+    return is_spelled ? (struct cell){.kind = CELL_TEXT, .sorts_as_number = true, .text = value}
+                      : cell_spelled(document_number(value), value);
 }
 
 /* A path gives its first match. */
@@ -140,6 +135,8 @@ static struct cell read_tags(const struct source *source, uint32_t field)
 
 static struct cell convert(const struct search_column *column, struct cell cell)
 {
+    /* A large integer stays exact, unless other rows may get it rounded from the index. */
+    if (cell.kind == CELL_NUMBER && !column->is_in_index) return cell;
     const double number = column->is_number ? cell_as_number(&cell) : NAN;
     return isnan(number) ? cell : cell_number(number);
 }

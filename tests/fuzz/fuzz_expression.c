@@ -39,8 +39,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct expression expression;
     const struct cell row[] = {cell_none(), cell_number(1709213845.5),
                                cell_text(slice_of(data, size))};
-    const bool is_valid = expression_parse(&(struct document_context){.arena = &arena},
-                                           slice_of(data, size), &expression, error);
+    const bool is_valid = expression_parse(
+        &(struct document_context){.arena = &arena}, slice_of(data, size),
+        size % 2 == 0 ? SCHEMA_VERSION_2 : SCHEMA_VERSION_1, &expression, error);
     CHECK(is_valid == (error[0] == 0));
     if (is_valid) {
         /* The length of a property's name selects its value. */

@@ -13,7 +13,8 @@ static const char *result_of(const char *text, struct cell property)
     static char error[ARGUMENTS_ERROR_SIZE];
     char room[CELL_TEXT_SIZE];
     struct expression expression;
-    if (!expression_parse(&context, slice_text(text), &expression, error)) return error;
+    if (!expression_parse(&context, slice_text(text), SCHEMA_VERSION_2, &expression, error))
+        return error;
     const struct cell result = expression_evaluate(&context, &expression, &property);
     if (expression_error(&expression) != NULL) return expression_error(&expression);
     if (result.kind == CELL_NONE) return "null";

@@ -54,6 +54,58 @@ TEST(aggregate, an_index_of_version_1_changes_only_where_it_was_wrong)
     fixture_close(&node);
 }
 
+#define WITH_Z(index, rest) ask("FT.AGGREGATE " index " * LOAD 3 $.z AS z " rest)
+
+TEST(aggregate, version_1_keeps_its_precedence_and_its_numbers_as_text)
+{
+    static const char *const values[] = {"10115", "1.0", "7", "\"7\""};
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE old VERSION 1 ON JSON SCHEMA $.g TAG");
+    ask("FT.CREATE new ON JSON SCHEMA $.g TAG");
+    for (int i = 0; i < 4; i++) ask("JSON.SET k%d $ '{\"z\":%s}'", i, values[i]);
+    EXPECT_TEXT(WITH_Z("old", "APPLY !0*25 AS z LIMIT 0 1"), "4 z 25");
+    EXPECT_TEXT(WITH_Z("new", "APPLY !0*25 AS z LIMIT 0 1"), "4 z 1");
+    EXPECT_TEXT(WITH_Z("old", "FILTER strlen(@z)==5"), "1 z 10115");
+    EXPECT_TEXT(WITH_Z("old", "GROUPBY 1 @z"), "3 z 1.0 z 10115 z 7");
+    EXPECT_TEXT(WITH_Z("old", "GROUPBY 0 REDUCE TOLIST 1 @z AS l"), "1 l 1.0 10115 7");
+    fixture_close(&node);
+}
+
+TEST(aggregate, loaded_integers_of_64_bits_are_exact)
+{
+    static const char *const values[] = {"9007199254740993",    "9007199254740992",
+                                         "-9007199254740992",   "-9007199254740993",
+                                         "9223372036854775806", "9223372036854775807"};
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i ON JSON SCHEMA $.z AS n NUMERIC");
+    ask("FT.CREATE one ON JSON FILTER @n==9007199254740993 SCHEMA $.z AS n NUMERIC");
+    for (int i = 0; i < 6; i++) ask("JSON.SET k%d $ '{\"z\":%s}'", i, values[i]);
+    EXPECT_TEXT(WITH_Z("i", "GROUPBY 0 REDUCE TOLIST 1 @z AS l REDUCE COUNT_DISTINCT 1 @z AS c"),
+                "1 l -9007199254740993 -9007199254740992 9007199254740992 9007199254740993 "
+                "9223372036854775806 9223372036854775807 c 6");
+    EXPECT_TEXT(ask("FT.AGGREGATE i * LOAD 1 @n GROUPBY 1 @n LIMIT 0 1"), "6 n -9007199254740993");
+    EXPECT_TEXT(WITH_Z("i", "SORTBY 1 @z MAX 1"), "6 z -9007199254740993");
+    EXPECT_TEXT(WITH_Z("i", "SORTBY 2 @z DESC MAX 1 APPLY to_str(@z) AS z"),
+                "6 z 9223372036854775807");
+    EXPECT_TEXT(WITH_Z("i", "FILTER @z==9007199254740993"), "1 z 9007199254740993");
+    EXPECT_TEXT(WITH_Z("i", "FILTER @z==-9007199254740993"), "1 z -9007199254740993");
+    EXPECT_TEXT(WITH_Z("i", "FILTER \"@z=='9007199254740992'\""), "1 z 9007199254740992");
+    EXPECT_TEXT(WITH_Z("one", ""), "1 z 9007199254740993");
+    /* The index has doubles. */
+    EXPECT_TEXT(ask("FT.AGGREGATE i * FILTER @n==9007199254740993 LIMIT 0 0"), "2");
+    fixture_close(&node);
+}
+
+TEST(aggregate, a_sortable_boolean_is_text_as_in_redis)
+{
+    fixture_open_sized(&node, MIB);
+    add_goods();
+    ask("FT.CREATE j ON JSON SCHEMA $.sold AS sold TAG SORTABLE");
+    EXPECT_TEXT(ask("FT.AGGREGATE j * FILTER @sold"), "3 sold true sold false sold false");
+    EXPECT_TEXT(ask("FT.AGGREGATE j * FILTER \"@sold=='true'\""), "1 sold true");
+    fixture_close(&node);
+}
+
 TEST(aggregate, adjacent_limits_and_sorts_are_one_step)
 {
     open_with_hashes();
