@@ -78,6 +78,7 @@ void aggregate_groups_add(struct aggregate_groups *groups, const struct cell *ro
 void aggregate_groups_encode(const struct aggregate_groups *groups, struct buf *out)
 {
     const struct aggregate_step *step = groups->step;
+    buf_u64(out, groups->all.count);
     for (struct intern_entry *group = groups->all.newest; group != NULL; group = group->next) {
         task_work(groups->pool.eval, 1 + step->reducer_count / 2 + group->key.size / 512);
         buf_sized(out, group->key);
@@ -90,14 +91,14 @@ bool aggregate_groups_merge(struct aggregate_groups *groups, struct slice bytes)
 {
     const struct aggregate_step *step = groups->step;
     struct reader reader = reader_of(bytes);
-    while (reader.at != reader.end && !reader.bad) {
+    for (uint64_t left = reader_u64(&reader); left > 0 && !reader.bad; left--) {
         struct intern_entry *group = intern_get(&groups->table, &groups->all,
                                                 reader_sized(&reader));
         task_work(groups->pool.eval, step->reducer_count / 2);
         for (uint32_t i = 0; i < step->reducer_count; i++)
             reducer_merge(&groups->pool, &step->reducers[i], state_of(groups, group, i), &reader);
     }
-    return !reader.bad;
+    return !reader.bad && reader.at == reader.end;
 }
 
 /* ---- results --------------------------------------------------------------------------------- */

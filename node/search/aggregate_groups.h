@@ -1,6 +1,6 @@
 /* aggregate_groups.h - the groups of one GROUPBY, in a hash table. Rows may be added within a scope of the task.
  *
- *   encoded   for each group: its keys as sized cells (cell_codec.h), and the state of each reducer */
+ *   encoded   u64 count; for each group: its keys as sized cells (cell_codec.h), and the state of each reducer */
 #ifndef KV_SEARCH_AGGREGATE_GROUPS_H
 #define KV_SEARCH_AGGREGATE_GROUPS_H
 

@@ -29,7 +29,8 @@ SEARCHES = [line.split() for line in (
     "FT.AGGREGATE i * GROUPBY 1 @g REDUCE SUM 1 n REDUCE TOLIST 1 n", "FT.AGGREGATE i * SORTBY 2 @n DESC LIMIT 200 4 LOAD *",
     "FT.AGGREGATE i * SORTBY 1 @g MAX 9 LIMIT 5 9 LOAD 2 __key $.p", "FT.AGGREGATE i * LIMIT 3 5 SORTBY 2 @n DESC",
     "FT.AGGREGATE i fox ADDSCORES FILTER @n>4 SORTBY 2 @g @n MAX 7", "FT.AGGREGATE i * SORTBY 1 @n LIMIT 4 0",
-    "FT.AGGREGATE i * SORTBY 2 @n DESC APPLY @n*2 AS m LIMIT 1 3 LOAD 2 $.no $.on")]
+    "FT.AGGREGATE i * SORTBY 2 @n DESC APPLY @n*2 AS m LIMIT 1 3 LOAD 2 $.no $.on",
+    "FT.AGGREGATE i * LOAD 3 $.p AS p APPLY !@n*25+strlen(@p) AS m GROUPBY 1 @m REDUCE TOLIST 1 p")]
 NEW_DEFINITIONS = [line.split() for line in (
     "FT.ALIASADD alias i", "FT.ALTER i SCHEMA ADD $.p AS p NUMERIC", "FT.CREATE places SCHEMA g GEO", "CONFIG SET hnsw approximate")]
 
@@ -221,6 +222,23 @@ class Sharded(unittest.TestCase):
                     client.call("AUTH", "app", "any")
                     self.assertEqual([3, *sorted(spread("app:"))], client.call("FT.SEARCH", "all", "*", "NOCONTENT"))
                     self.expect_locks(client, unlock)
+
+    def test_a_search_includes_an_old_leader_that_is_no_member_of_the_coordinating_shard(self):
+        self.cluster = self.enterContext(ShardedCluster(4, shards=1, start=False, **PATIENT))
+        *new, old = self.cluster.nodes
+        old.bin = RELEASE_0_4
+        self.cluster.start()
+        self.cluster.run("MOVE", 1, self.cluster.add_shard(*new))
+        self.cluster.add_shard(old, *new[:2])
+        self.cluster.run("SPLIT", 1, "SHARDS", "1,2")
+        self.lead(new[0], new[0], old)
+        client = self.enterContext(new[0].client(60))
+        run(client, [("SELECT", 1), "FT.CREATE i SCHEMA g TAG".split(), *(("HSET", n, "g", "x") for n in range(100))])
+        group, expected = "FT.AGGREGATE i * GROUPBY 1 @g REDUCE COUNT 0 AS c".split(), [1, [b"g", b"x", b"c", b"100"]]
+        self.assertEqual(expected, client.call(*group))
+        for key in spread("key"):  # Its shard coordinates.
+            self.assertEqual([None, expected], run(client, [("MULTI",), ("GET", key), group, ("EXEC",)])[-1])
+        self.assertRaisesRegex(ReplyError, "finish the upgrade", client.call, "FT.TAGVALS", "i", "g")
 
     def test_an_index_gives_the_same_results_through_the_upgrade(self):
         self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, memory_limit="256mb", **PATIENT))

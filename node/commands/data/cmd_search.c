@@ -88,6 +88,7 @@ void cmd_search_shard_read(struct eval *eval)
         search_info_encode(&search, result);
     } else {
         search_await_build(&search);
+        buf_u8(result, CMD_SEARCH_SELECT);
     }
     search_release(&search);
     task_work(eval, result->size / 512);

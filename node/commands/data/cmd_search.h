@@ -16,7 +16,9 @@
 #define SEARCH_SHARD_COMMAND_AT 5u
 
 enum cmd_search_step {
-    CMD_SEARCH_AWAIT = 'a', /* Waits until the index is built. */
+    /* Waits until the index is built, and returns the byte CMD_SEARCH_SELECT to announce that step. Release 0.4
+     * returns an empty string, also for any step that it lacks. */
+    CMD_SEARCH_AWAIT = 'a',
     CMD_SEARCH_COUNT = 'c', /* Returns the statistics for scores. */
     CMD_SEARCH_LEGACY_SELECT =
         's',                 /* Returns rows as release 0.4 does, which lacks the next two steps. */

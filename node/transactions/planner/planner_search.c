@@ -4,7 +4,6 @@
  * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. Every
  * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
 #include "node/commands/data/cmd_search.h"
-#include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/search/search_open.h"
 #include "node/search/search_page.h"
@@ -73,11 +72,13 @@ static bool ask_all(struct planner *planner, const struct search *search, enum c
     return true;
 }
 
-/* Writers must not wait for the build of an index. False after an error reply. */
-static bool lock_when_built(struct planner *planner, const struct search *search)
+/* Call before locking: writers must not wait for the build of an index. False after an error reply. */
+static bool await_build(struct planner *planner, const struct search *search, bool *has_old_leader)
 {
+    const uint64_t shard_count = (uint64_t)__builtin_popcountll(possible_owners(planner));
     if (!ask_all(planner, search, CMD_SEARCH_AWAIT)) return false;
-    planner_lock_database(planner);
+    if (has_old_leader != NULL) *has_old_leader = planner->data.size < shard_count;
+    planner->data.size = 0;
     return true;
 }
 
@@ -99,13 +100,8 @@ static bool sum_statistics(struct planner *planner, const struct search *search,
 }
 
 /* False after an error reply. */
-static bool choose_row_format(const struct planner *planner, struct search_request *request)
+static bool use_legacy_rows(const struct planner *planner, struct search_request *request)
 {
-    const struct shard *shard = planner->job->shard;
-    if (request->schema.version != SCHEMA_VERSION_1 ||
-        cluster_version_logged(shard) >= WIRE_LEVEL_CHUNKS ||
-        peers_level(shard->peers, shard->level_supported, 0) >= WIRE_LEVEL_CHUNKS)
-        return true;
     if (request->command > SEARCH_FT_AGGREGATE) {
         eval_error(planner->part, "ERR in a split database, this command needs release 0.5 on all "
                                   "nodes: finish the upgrade");
@@ -127,6 +123,8 @@ static bool select_page(struct planner *planner, struct search_result *result)
               statistics);
     TWOPC_EACH(shard, planner->shards) {
         if (!take_result(planner, shard, &bytes)) return false;
+        /* A node with release 0.4 has become the leader since await_build(). */
+        if (bytes.size == 0) operation_give_up(planner->job, shard);
         search_result_merge(result, shard, bytes);
     }
     search_start_timer(search);
@@ -168,7 +166,10 @@ void planner_search(struct planner *planner)
         eval_error(part, search.error);
         return;
     }
-    if (!choose_row_format(planner, &search.request) || !lock_when_built(planner, &search)) return;
+    bool has_old_leader = false;
+    if (!await_build(planner, &search, &has_old_leader)) return;
+    if (has_old_leader && !use_legacy_rows(planner, &search.request)) return;
+    planner_lock_database(planner);
 
     struct buf *reply = task_buf(planner->job);
     search_result_open(&result, &search);
@@ -208,7 +209,8 @@ void planner_search_drop(struct planner *planner)
         task_fail(planner->job, search.error);
     if (!slice_equal(schema_key_name(search.key), name))
         task_fail(planner->job, SEARCH_UNKNOWN_DROP_TEXT);
-    if (!lock_when_built(planner, &search)) return;
+    if (!await_build(planner, &search, NULL)) return;
+    planner_lock_database(planner);
     TWOPC_EACH(shard, planner->shards) {
         planner_add_text(planner, SEARCH_SHARD_DELETE);
         planner_add_args(planner, &name, 1);
