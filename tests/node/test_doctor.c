@@ -526,7 +526,7 @@ TEST(doctor, a_search_index_that_does_not_fit_is_reported)
     fixture.config.max_index_memory = store_memory(core_store(fixture.core))->load + 64 * KIB;
     EXPECT_TEXT(fixture_say(&fixture, "FT.CREATE i SCHEMA t TEXT"), "+OK\r\n");
     pass(&fixture, 6);
-    EXPECT_FOUND(fixture.core, "index_full: search_index_stalled:alone");
+    EXPECT_FOUND(fixture.core, "search_index_stalled:alone index_nearly_full:");
     EXPECT_TEXT(fixture_say(&fixture, "FT.DROPINDEX i"), "+OK\r\n");
     pass(&fixture, 8);
     EXPECT_FOUND(fixture.core, "");

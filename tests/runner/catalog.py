@@ -67,7 +67,7 @@ PROGRAM_PARTS = {
 PROGRAM_KINDS = {
     Kind.BUSY: "power-.*|tsan-.*|arm64-.*|compat-(bad_day|clients|job_queues|like_redis|redis_py|split_applications)"
                "|deploy-(containers|helm|monitoring|package|projects)"
-               "|cluster-(catchup|compaction|damage|input|large|memory_limit|page.*|query|shard_memory|ship|values)",
+               "|cluster-(catchup|compaction|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
     Kind.ALONE: "cluster-(turns|load)",
 }
@@ -86,7 +86,8 @@ UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|
               "|undo|undo_conflicts|undo_history|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads"
               "|search_cursors")
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
-              "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics")
+              "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics"
+              "|search_cursors")
 UNDER_QEMU = "golden|json|search|scripts|cross_shard|transactions"
 
 # The gate's seeds. Only a range of 50 seeds or more checks that every kind of fault has occurred.
