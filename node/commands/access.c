@@ -25,6 +25,7 @@
 #include "node/server/util/context.h"
 #include "node/sharding/bus/report.h"
 #include "storage/format/space.h"
+#include "node/engine/cluster_options.h"
 
 #define ALLOWED ((struct access_verdict){.reason = DENIAL_NONE})
 
@@ -147,16 +148,14 @@ static uint32_t database_bit(struct slice text)
                : 0;
 }
 
-/* These settings can evict keys from any database. */
-static bool sets_maxmemory(const struct call *call)
+/* These settings affect every database. */
+static bool sets_cluster_option(const struct call *call)
 {
     if ((subcommand_flags(call->command, call->args, call->count) & SUBCOMMAND_SETS_OPTIONS) == 0 ||
         call->count < 4)
         return false;
     for (uint32_t at = 2; at < call->count; at += 2) {
-        if (slice_equal_fold(call->args[at], "maxmemory") ||
-            slice_equal_fold(call->args[at], "maxmemory-policy"))
-            return true;
+        if (cluster_options_has(call->args[at])) return true;
     }
     return false;
 }
@@ -168,7 +167,7 @@ static uint32_t databases_of(const struct call *call, enum command_databases kin
     uint32_t mask = 1u << database;
     switch (kind) {
     case USES_DB_OF_KEYS: /* The catalog has replaced it. */
-    case USES_NO_DB: return sets_maxmemory(call) ? USER_ALL_DATABASES : 0;
+    case USES_NO_DB: return sets_cluster_option(call) ? USER_ALL_DATABASES : 0;
     case USES_CURRENT_DB: return mask;
     case USES_NAMED_DB: return database_bit(call->args[1]);
     case USES_SWAPPED_DBS: return database_bit(call->args[1]) | database_bit(call->args[2]);

@@ -20,7 +20,7 @@ bool arguments_fail(char *error, const char *format, ...)
 bool arguments_reject(const struct arguments *arguments, const char *command)
 {
     return arguments_fail(arguments->error,
-                          "%s does not support '%.*s': see docs/using/search.md for its options",
+                          "%s does not support '%.*s': see docs/using/search.md and its references",
                           command, ARGUMENTS_SHOW(*arguments->at));
 }
 

@@ -140,6 +140,9 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
                          ? "delete keys, drop an index or raise memory-limit"
                          : "a value cannot be read until its file is repaired");
     index->stall = stall;
+    index->is_stalled_when_full = memory_index_size(indexer->core->shard) - index->measured_size +
+                                      search_index_size(contents) >=
+                                  indexer->core->shard->memory.index_size_max;
     index->retry_ms = indexer->core->now_ms + RETRY_MS;
     index->rejected_count = 0;
 }

@@ -51,6 +51,7 @@ struct indexer_index {
     uint64_t fence_counts[INDEXER_FENCES]; /* contents.queued_count after those writes. */
     struct checkpoint checkpoint;
     enum indexer_stall stall;
+    bool is_stalled_when_full; /* The node was above its limit at the last attempt. */
     uint64_t retry_ms;
     uint64_t rejected_count;          /* Consecutive entries that went back into the queue. */
     struct read_snapshot_scope scope; /* What its searches read. */

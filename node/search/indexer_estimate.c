@@ -231,6 +231,17 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
     return close != UINT64_MAX ? close : rough;
 }
 
+/* As in Redis, a cache accepts a write that exceeds its free memory. Any of its keys can be evicted, and meanwhile one
+ * document of this @size fits in the margin of memory_search_limit(). */
+static bool evicts_afterwards(const struct shard *shard, const struct indexer_index *index,
+                              const struct growth *growth, uint64_t size)
+{
+    const enum budget_policy policy = shard->eviction.policies[index->stored];
+    return shard->eviction.is_enabled && policy >= BUDGET_ALLKEYS_LRU &&
+           policy <= BUDGET_ALLKEYS_RANDOM && size <= 4 * shard->memory.reserve_size &&
+           growth->search_size + size > memory_search_window(shard);
+}
+
 void indexer_estimate(struct shard *shard, const struct effect *effect, struct growth *growth)
 {
     struct indexer *indexer = shard->core->indexer;
@@ -252,8 +263,8 @@ void indexer_estimate(struct shard *shard, const struct effect *effect, struct g
             !schema_covers(schema, effect->key))
             continue;
         const uint64_t size = estimate_in(indexer, index, effect, growth, &units);
+        if (!evicts_afterwards(shard, index, growth, size)) growth->index_size += (int64_t)size;
         growth->search_size += size;
-        growth->index_size += (int64_t)size;
     }
     commands[growth->search_id % INDEXER_CHARGES] = (struct indexer_charge){growth->search_id,
                                                                             growth->search_size};

@@ -37,10 +37,22 @@ static struct indexer_index *find_again(const struct search *search)
     restart(eval);
 }
 
+/* Such a stall ends by itself, unless the locks of a write set keep the victims. */
+static bool awaits_eviction(const struct eval *eval, const struct indexer_index *index)
+{
+    return index->stall == INDEXER_NO_MEMORY && index->is_stalled_when_full &&
+           !index->is_building && eval->write_set == NULL &&
+           eviction_frees_index(&eval->shard->eviction);
+}
+
 static struct indexer_index *find_running(const struct search *search)
 {
     struct indexer_index *index = find_again(search);
     if (index->is_building || index->stall != INDEXER_RUNNING) search_require_leader(search->eval);
+    if (awaits_eviction(search->eval, index)) {
+        indexer_note_waiter(search->eval->core);
+        restart(search->eval);
+    }
     if (index->stall == INDEXER_NO_MEMORY)
         task_fail(search->eval,
                   "OOM the search index does not fit in memory: delete keys, drop an "

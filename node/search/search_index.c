@@ -435,9 +435,10 @@ uint64_t search_index_cost(const struct document_context *context, const struct 
         struct search_term *known = NULL;
         const struct slice bytes = next_term(&terms, &known);
         if (bytes.size == 0) continue;
-        document_charge(context, 1);
+        const bool is_first = count_term(counted, bytes);
+        document_charge(context, is_first || i % 16 == 0);
         cost += POSTING_SIZE;
-        if (count_term(counted, bytes) && search_term_find(index, bytes) == NULL)
+        if (is_first && search_term_find(index, bytes) == NULL)
             counted->size += new_term_cost(index, bytes);
     }
     if (old == NULL) return cost + ENTRY_OVERHEAD_SIZE + 2 * key.size;

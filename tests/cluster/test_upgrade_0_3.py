@@ -29,7 +29,7 @@ class Unsharded(RollingUpgrade):
 
     def test_json_and_search_wait_for_the_last_upgrade_and_prevent_a_downgrade(self):
         commands = [("JSON.SET", "doc:1", "$", '{"tag":"a"}'),
-                    "FT.CREATE idx ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split()]
+                    "FT.CREATE idx VERSION 1 ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split()]
         with cluster_of(TODAY, TODAY, RELEASE_0_3, **PATIENT) as cluster:
             leader, follower, last = cluster.start().nodes
             make_leader(cluster, leader)

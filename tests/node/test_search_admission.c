@@ -119,6 +119,21 @@ TEST(search_admission, a_script_pays_once_for_a_document_that_it_rewrites)
     fixture_close(&node);
 }
 
+TEST(search_admission, a_full_cache_evicts_for_a_large_transaction)
+{
+    open_small();
+    ask("CONFIG SET maxmemory-policy allkeys-lru");
+    EXPECT_EQ(write_many(0, 100, 'b', false), 100);
+    /* It needs more than the margin of the indexer, which therefore stalls. */
+    EXPECT_TEXT(ask("EVAL \"for k = 1, 8 do ARGV[1] = k " WORDS
+                    "redis.call('HSET', 'k:x' .. k, 't', t) end return 1\" 0 0 2000"),
+                "1");
+    EXPECT_LT(0, strtoul(ask("FT.SEARCH i * LIMIT 0 0"), NULL, 10));
+    fixture_run(&node, 1000);
+    expect_documents("i", (uint32_t)strtoul(ask("DBSIZE"), NULL, 10));
+    fixture_close(&node);
+}
+
 TEST(search_admission, a_key_pays_when_it_passes_the_filter)
 {
     open_small();

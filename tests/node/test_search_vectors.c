@@ -207,8 +207,9 @@ TEST(search_vectors, only_the_option_makes_hnsw_approximate)
     /* Documents that the filter or the permissions exclude do not use up the candidates. */
     memset(is_eligible, 0, 2300);
     EXPECT_EQ(count_hits(VECTOR_COSINE, "(-@n<2300)", ""), 200);
-    ask("ACL SETUSER reader on >secret ~23?? +@all");
+    ask("ACL SETUSER reader on >secret ~23?? +@all db=0");
     EXPECT_TEXT(ask("AUTH reader secret"), "OK");
+    EXPECT_HAS(ask("CONFIG SET hnsw exact"), "NOPERM");
     EXPECT_EQ(count_hits(VECTOR_COSINE, "*", ""), 200);
     fixture_close(&node);
 }

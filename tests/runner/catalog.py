@@ -84,7 +84,7 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
               "|undo|undo_conflicts|undo_history|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads"
-              "|search_cursors")
+              "|search|search_aggregate|search_cursors|import_search")
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
               "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics"
               "|search_cursors")

@@ -130,6 +130,9 @@ const char *growth_rejection(struct shard *shard, const struct growth *growth)
     if (growth->full_size > 0 && !growth->drains_full) return EVICTION_OOM_TEXT;
     if (fits_memory(shard, growth)) return NULL;
     shard->oom_count++;
+    if (growth->search_size > shard->memory.reserve_size && !memory_is_full(shard))
+        return GROWTH_OOM_TEXT " The search indexes may need more for this write than is free: "
+                               "write less at once, or add memory.";
     if (!growth->removes) return GROWTH_OOM_TEXT;
     return growth->is_staged ? GROWTH_OOM_TEXT " Removing this much needs temporary space: remove "
                                                "less at once, or delete the whole key."

@@ -25,12 +25,13 @@ struct shard;
 
 /* The net growth of one command. Zero-initialized. */
 struct growth {
-    int64_t data_size;    /* Bytes of keys and values. */
-    int64_t index_size;   /* Bytes of index. */
-    uint64_t search_size; /* The part of index_size in search indexes, as an upper bound. */
-    uint64_t search_id;   /* Identifies the command to memory.estimate_search; 0: not yet. */
-    bool is_staged;       /* The growth is a shadow collection or a prewrite. */
-    bool removes;         /* It has popped, moved, acknowledged or deleted something. */
+    int64_t data_size;  /* Bytes of keys and values. */
+    int64_t index_size; /* Bytes of index. */
+    uint64_t
+        search_size; /* A bound for the search indexes. In index_size, unless eviction frees it. */
+    uint64_t search_id; /* Identifies the command to memory.estimate_search; 0: not yet. */
+    bool is_staged;     /* The growth is a shadow collection or a prewrite. */
+    bool removes;       /* It has popped, moved, acknowledged or deleted something. */
     /* The part of data_size in databases that are over their budget (eviction_is_full()). */
     int64_t full_size;
     bool drains_full; /* It removes something from such a database. */

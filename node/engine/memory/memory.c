@@ -110,7 +110,8 @@ bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size
 {
     const struct memory *memory = &shard->memory;
     const uint64_t used = memory_index_size(shard) + memory->inherited_size +
-                          memory->search_reserved_size;
+                          (eviction_frees_index(&shard->eviction) ? 0
+                                                                  : memory->search_reserved_size);
     const uint64_t limit = memory_index_limit(shard);
     const uint64_t max = memory->index_size_max;
     if (size > 0 && store_memory(shard->store)->used_size + size > memory->own_size_max)
