@@ -325,8 +325,9 @@ static void try_read(struct oracle *oracle, struct mixed_op *op)
         if ((op->parts[i].command->flags & CMD_SCANS) == 0) named |= op->parts[i].keys;
     }
     const struct mixed_comparison plain = {.latest_ms = latest_ms(oracle, op)};
-    const bool is_search = op->part_count == 1 && op->parts[0].check == CHECK_SEARCH;
-    const uint64_t gone = revealed_expiries(oracle, op) & (is_search ? op->keys : named);
+    /* Several sets of expired keys may explain the reply of a search. */
+    if (op->part_count == 1 && op->parts[0].check == CHECK_SEARCH) named = op->keys;
+    const uint64_t gone = revealed_expiries(oracle, op) & named;
     if (try_without(oracle, op, gone, plain) || is_scan_of_shards(oracle, op)) return;
 
     const struct mixed_comparison lazy = with_expiries(oracle, oracle->position, false);

@@ -86,6 +86,17 @@ static struct sim_node *busy_core(struct sim *sim)
     return NULL;
 }
 
+/* An acknowledged flush that has yet to be resolved would restart the script, which then locks its database. */
+static bool has_intents(const struct sim *sim)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (node->core != NULL && node->core->shard->was_ready &&
+            node->core->shard->intents.databases != 0)
+            return true;
+    }
+    return false;
+}
+
 static bool has_job(struct sim *sim)
 {
     return busy_core(sim) != NULL;
@@ -97,7 +108,8 @@ static void start_script(struct stall *stall)
     struct sim *sim = stall->mixed->sim;
     sim_session_send(stall->script, "SCRIPT LOAD \"redis.call('get', KEYS[1]) while true do end\"");
     (void)sscanf(receive(stall, stall->script, "SCRIPT LOAD"), "$40\r\n%40s", sha);
-    for (uint64_t ms = 0; has_job(sim) && ms < mixed_client_patience_ms(stall->mixed); ms++)
+    for (uint64_t ms = 0;
+         (has_job(sim) || has_intents(sim)) && ms < mixed_client_patience_ms(stall->mixed); ms++)
         run_for(sim, 1);
     sim_session_send(stall->script, "EVALSHA %s 1 hot%u", sha, stall->salt);
     if (!sim_run_until_true(sim, mixed_client_patience_ms(stall->mixed), has_job))
