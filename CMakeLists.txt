@@ -70,7 +70,8 @@ list(APPEND core_sources ${PROJECT_BINARY_DIR}/commit.c)
 # Checksums take twenty times as long without the optimizer.
 set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c APPEND PROPERTY COMPILE_OPTIONS -O2)
 # Fused multiply-add rounds differently, and all nodes must compute the same distances.
-set_property(SOURCE node/search/vector.c node/search/quantize.c APPEND PROPERTY COMPILE_OPTIONS -O2 -ffp-contract=off)
+set_property(SOURCE node/search/vector.c node/search/quantize.c node/search/binary_codes.c
+             APPEND PROPERTY COMPILE_OPTIONS -O2 -ffp-contract=off)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # It is called only where the processor has that.
   set_property(SOURCE storage/base/hash_wide.c APPEND PROPERTY COMPILE_OPTIONS -mavx2)

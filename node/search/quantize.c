@@ -98,22 +98,7 @@ void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized 
     encode(vector, dimensions, out);
 }
 
-void quantize_binary(const float *vector, const float *center, uint32_t dimensions, uint64_t *words)
-{
-    float rooms[2][QUANTIZE_GROUP];
-    memset(words, 0, quantize_word_count(dimensions) * sizeof *words);
-    for (uint32_t at = 0; at < dimensions; at += QUANTIZE_GROUP) {
-        const float *group = group_at(vector, dimensions, at, rooms[0]);
-        const float *middle = group_at(center, dimensions, at, rooms[1]);
-        uint8_t flags[QUANTIZE_GROUP];
-        for (uint32_t i = 0; i < QUANTIZE_GROUP; i++) flags[i] = group[i] > middle[i];
-        /* The order of the bits does not matter, so each set of 8 flags takes one bit of every byte. */
-        for (uint32_t i = 0; i < QUANTIZE_GROUP; i += 8)
-            words[at / 64] |= get_u64(flags + i) << (at + i) % 64 / 8;
-    }
-}
-
-/* ---- scalar codes ---------------------------------------------------------------------------- */
+/* ---- distances ------------------------------------------------------------------------------- */
 
 #if defined(__x86_64__)
 __attribute__((target("avx2"))) static int32_t dot_with_avx2(const int8_t *a, const int8_t *b,
@@ -176,56 +161,4 @@ bool quantize_is_beyond(const struct vector_format *format, const struct quantiz
     const double product_max = estimate + x * b->error + a->error * (y + b->error) + slack * x * y;
     if (format->metric == VECTOR_L2) return (x * x + y * y) * (1 - slack) - 2 * product_max > limit;
     return 1 - slack - product_max > limit;
-}
-
-/* ---- binary codes ---------------------------------------------------------------------------- */
-
-static inline __attribute__((always_inline)) uint32_t
-count_differences(const uint64_t *a, const uint64_t *b, uint32_t word_count)
-{
-    uint32_t count = 0;
-#if defined(__aarch64__)
-    uint16x8_t sums = vdupq_n_u16(0);
-    for (uint64_t at = 0; at < word_count; at += 2)
-        sums = vpadalq_u8(
-            sums, vcntq_u8(vreinterpretq_u8_u64(veorq_u64(vld1q_u64(a + at), vld1q_u64(b + at)))));
-    count = vaddvq_u16(sums);
-#else
-    for (uint64_t at = 0; at < word_count; at += 2)
-        count += (uint32_t)(__builtin_popcountll(a[at] ^ b[at]) +
-                            __builtin_popcountll(a[at + 1] ^ b[at + 1]));
-#endif
-    return count;
-}
-
-static inline __attribute__((always_inline)) void hamming(const uint64_t *query,
-                                                          uint32_t word_count, const uint64_t *rows,
-                                                          uint32_t count, uint16_t *distances,
-                                                          const uint64_t *next)
-{
-    for (uint64_t row = 0; row < count; row++) {
-        __builtin_prefetch(next + row * word_count);
-        distances[row] = (uint16_t)count_differences(query, rows + row * word_count, word_count);
-    }
-}
-
-#if defined(__x86_64__)
-__attribute__((target("popcnt"))) static void
-hamming_with_popcnt(const uint64_t *query, uint32_t word_count, const uint64_t *rows,
-                    uint32_t count, uint16_t *distances, const uint64_t *next)
-{
-    hamming(query, word_count, rows, count, distances, next);
-}
-#endif
-
-void quantize_hamming(const uint64_t *query, uint32_t word_count, const uint64_t *rows,
-                      uint32_t count, uint16_t *distances, const uint64_t *next)
-{
-#if defined(__x86_64__)
-    if (__builtin_cpu_supports("popcnt")) {
-        hamming_with_popcnt(query, word_count, rows, count, distances, next);
-        return;
-    }
-#endif
-    hamming(query, word_count, rows, count, distances, next);
 }

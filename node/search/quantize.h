@@ -1,7 +1,7 @@
-/* quantize.h - compact forms of a vector, which a scan reads instead of its floats.
+/* quantize.h - a compact form of a vector, which a scan reads instead of its floats.
  *
  * Scalar quantization keeps 8 bits of each dimension and the length of the rounding error, which gives a lower bound on
- * the exact distance. Binary quantization keeps 1 bit, and only estimates the angle. */
+ * the exact distance. */
 #ifndef KV_SEARCH_QUANTIZE_H
 #define KV_SEARCH_QUANTIZE_H
 
@@ -28,17 +28,5 @@ void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized 
 /* True only if vector_distance() of the originals exceeds @limit. Meanwhile prefetches @next. */
 bool quantize_is_beyond(const struct vector_format *format, const struct quantized *a,
                         const struct quantized *b, double limit, const struct quantized *next);
-
-/* Of a binary code; always even. */
-static inline uint32_t quantize_word_count(uint32_t dimensions)
-{
-    return (dimensions + 127) / 128 * 2;
-}
-/* Sets a bit for each element that is above that of @center. */
-void quantize_binary(const float *vector, const float *center, uint32_t dimensions,
-                     uint64_t *words);
-/* Computes the Hamming @distances of @count adjacent @rows from @query, and prefetches as many at @next. */
-void quantize_hamming(const uint64_t *query, uint32_t word_count, const uint64_t *rows,
-                      uint32_t count, uint16_t *distances, const uint64_t *next);
 
 #endif

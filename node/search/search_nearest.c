@@ -5,7 +5,7 @@
 #include "node/engine/cluster_options.h"
 
 #define FILTER_SHARE 8u /* Testing a document costs as much as scanning so many rows. */
-#define CANDIDATES_PER_NEIGHBOR 40u
+#define CANDIDATES_PER_NEIGHBOR 16u
 #define EF_RUNTIME_DEFAULT 10u
 #define BYTES_PER_UNIT 4096u
 #define PREFETCH_ROWS 6u
@@ -112,28 +112,28 @@ static void visit_rows(struct scan *scan, const uint32_t *rows, uint32_t count)
     }
 }
 
-/* Returns the Hamming distance of each row, padded to whole groups, and estimates their @histogram. */
+/* Returns the binary distance of each row, padded to whole groups, and estimates their @histogram. */
 static const uint16_t *measure_rows(const struct scan *scan, uint32_t *histogram)
 {
     struct eval *eval = scan->match->eval;
     const struct vector_table *table = scan->table;
-    const uint64_t units = block_units(table->word_count * sizeof(uint64_t));
+    const uint64_t units = block_units(table->binary_size);
     task_expect(eval, table->row_count / VECTOR_BLOCK_ROWS * units);
-    uint16_t *distances = task_alloc(eval,
-                                     (table->row_count + (uint64_t)GROUP_ROWS) * sizeof *distances);
-    memset(distances + table->row_count, 0xFF, GROUP_ROWS * sizeof *distances);
-    uint64_t *code = task_alloc(eval, table->word_count * sizeof *code);
+    uint16_t *distances = task_alloc(eval, (table->row_count + (uint64_t)VECTOR_BLOCK_ROWS) *
+                                               sizeof *distances);
+    struct binary_codes_lookup *lookups = task_alloc(eval, table->binary_size * sizeof *lookups);
 
-    for (uint32_t row = 0, end = 0; row < table->row_count; row = end) {
-        end = table->row_count - row > VECTOR_BLOCK_ROWS ? row + VECTOR_BLOCK_ROWS
-                                                         : table->row_count;
+    for (uint32_t row = 0; row < table->row_count; row += VECTOR_BLOCK_ROWS) {
+        const uint32_t next = table->row_count - row > VECTOR_BLOCK_ROWS ? row + VECTOR_BLOCK_ROWS
+                                                                         : row;
         task_work(eval, units);
         if (row == 0 || row == table->outdated_count)
-            quantize_binary(scan->vector, vector_table_mean(table, row), table->dimensions, code);
-        quantize_hamming(code, table->word_count, vector_table_binary(table, row), end - row,
-                         distances + row,
-                         vector_table_binary(table, end < table->row_count ? end : row));
+            binary_codes_prepare(scan->vector, vector_table_mean(table, row), table->dimensions,
+                                 lookups);
+        binary_codes_measure(lookups, table->binary_size, vector_table_binary(table, row),
+                             distances + row, vector_table_binary(table, next));
     }
+    memset(distances + table->row_count, 0xFF, GROUP_ROWS * sizeof *distances);
     for (uint32_t row = 0; row < table->row_count; row += SAMPLE_STEP)
         histogram[distances[row]] += SAMPLE_STEP;
     return distances;
@@ -159,21 +159,20 @@ static uint32_t visit_between(struct scan *scan, const uint16_t *distances, uint
     return count;
 }
 
-/* Continues until about @wanted of the visited rows pass the filter, and the result is complete. */
+/* Continues until the result is complete, and an estimated 4/5 of @wanted rows have passed the filter. */
 static void scan_approximately(struct scan *scan, uint64_t wanted)
 {
     const uint32_t row_count = scan->table->row_count;
-    uint32_t *histogram = allocate_zeros(scan,
-                                         (scan->table->dimensions + 1ull) * sizeof *histogram);
+    const uint32_t distance_max = binary_codes_distance_max(scan->table->dimensions);
+    uint32_t *histogram = allocate_zeros(scan, (distance_max + 1ull) * sizeof *histogram);
     const uint16_t *distances = measure_rows(scan, histogram);
     uint64_t visited_count = 0;
     for (uint16_t low = 0, end = 0; visited_count < row_count; low = end) {
         const uint64_t goal = visited_count < wanted ? wanted - visited_count : visited_count;
-        for (uint64_t count = 0; count < goal && end <= scan->table->dimensions;)
-            count += histogram[end++];
+        for (uint64_t count = 0; count < goal && end <= distance_max;) count += histogram[end++];
         visited_count += visit_between(scan, distances, low, end);
         if (isfinite(scan->limit) &&
-            visited_count * scan->passed_count >= wanted * scan->tested_count)
+            5 * visited_count * scan->passed_count >= 4 * wanted * scan->tested_count)
             return;
     }
 }
@@ -184,7 +183,7 @@ static uint64_t approximate_count(const struct scan *scan)
     const struct vector_table *table = scan->table;
     uint64_t width = scan->match->query->ef_runtime;
     /* Binary codes say nothing about lengths. */
-    if (table->word_count == 0 ||
+    if (table->binary_size == 0 ||
         (scan->format->metric != VECTOR_COSINE &&
          (table->unnormalized_count > 0 || !quantize_is_normalized(scan->quantized))))
         return 0;
@@ -193,7 +192,7 @@ static uint64_t approximate_count(const struct scan *scan)
     if (width == 0) width = scan->match->index->schema.fields[scan->field].hnsw_ef_runtime;
     if (width < EF_RUNTIME_DEFAULT) width = EF_RUNTIME_DEFAULT;
     if (width < scan->heap_count) width = scan->heap_count;
-    const double count = CANDIDATES_PER_NEIGHBOR * (double)width + sqrt(table->row_count);
+    const double count = CANDIDATES_PER_NEIGHBOR * (double)width + sqrt(table->row_count) / 4;
     return count * 4 < table->row_count ? (uint64_t)count : 0;
 }
 

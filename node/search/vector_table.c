@@ -12,7 +12,7 @@ struct vector_table vector_table_create(uint32_t dimensions, bool is_approximabl
 {
     const bool has_codes = is_approximable && dimensions >= BINARY_DIMENSIONS_MIN;
     return (struct vector_table){.dimensions = dimensions,
-                                 .word_count = has_codes ? quantize_word_count(dimensions) : 0};
+                                 .binary_size = has_codes ? binary_codes_size(dimensions) : 0};
 }
 
 static uint32_t block_count(const struct vector_table *table)
@@ -27,27 +27,31 @@ static uint64_t block_size(const struct vector_table *table)
 
 static uint64_t means_size(const struct vector_table *table)
 {
-    return table->word_count > 0 ? 2 * sizeof(float) * table->dimensions : 0;
+    return table->binary_size > 0 ? 2 * sizeof(float) * table->dimensions : 0;
 }
 
-static uint64_t binary_size(const struct vector_table *table)
+static uint64_t all_binary_size(const struct vector_table *table)
 {
-    return sizeof(uint64_t) * table->word_count * VECTOR_BLOCK_ROWS * table->block_capacity;
+    return (uint64_t)table->binary_size * VECTOR_BLOCK_ROWS * table->block_capacity;
 }
 
 static void resize_arrays(struct vector_table *table)
 {
     table->block_capacity = block_count(table) + block_count(table) / 8 + 1;
     table->blocks = mem_resize(table->blocks, table->block_capacity * sizeof(void *));
-    if (table->word_count > 0) table->binary = mem_resize(table->binary, binary_size(table));
+    if (table->binary_size > 0) table->binary = mem_resize(table->binary, all_binary_size(table));
 }
 
 static void add_block(struct vector_table *table)
 {
     const uint32_t count = block_count(table);
-    if (count == 0 && table->word_count > 0) table->means = mem_zero(means_size(table));
+    if (count == 0 && table->binary_size > 0) table->means = mem_zero(means_size(table));
     if (count == table->block_capacity) resize_arrays(table);
     table->blocks[count] = mem_alloc(block_size(table));
+    /* A scan reads the unused rows too. */
+    if (table->binary_size > 0)
+        memset(vector_table_binary(table, table->row_count), 0,
+               (uint64_t)VECTOR_BLOCK_ROWS * table->binary_size);
 }
 
 static void remove_block(struct vector_table *table)
@@ -62,15 +66,16 @@ static void remove_block(struct vector_table *table)
     mem_free(table->blocks);
     mem_free(table->means);
     *table = (struct vector_table){.dimensions = table->dimensions,
-                                   .word_count = table->word_count};
+                                   .binary_size = table->binary_size};
 }
 
 /* ---- binary codes ---------------------------------------------------------------------------- */
 
 static void encode_binary(const struct vector_table *table, uint32_t row)
 {
-    quantize_binary(vector_table_at(table, row)->elements, vector_table_mean(table, row),
-                    table->dimensions, vector_table_binary(table, row));
+    binary_codes_encode(vector_table_at(table, row)->elements, vector_table_mean(table, row),
+                        table->dimensions, vector_table_binary(table, row),
+                        row % VECTOR_BLOCK_ROWS);
 }
 
 /* Sets @mean from a sample of the rows, and returns their variance. */
@@ -136,7 +141,7 @@ static void set_row(const struct vector_table *table, uint32_t row, struct store
     vector->row = row;
     table->blocks[row / VECTOR_BLOCK_ROWS]->vectors[row % VECTOR_BLOCK_ROWS] = vector;
     quantize_scalar(vector->elements, table->dimensions, vector_table_scalar(table, row));
-    if (table->word_count > 0) encode_binary(table, row);
+    if (table->binary_size > 0) encode_binary(table, row);
 }
 
 uint64_t vector_table_insert(struct vector_table *table, struct stored_vector *vector)
@@ -144,7 +149,7 @@ uint64_t vector_table_insert(struct vector_table *table, struct stored_vector *v
     if (table->row_count % VECTOR_BLOCK_ROWS == 0) add_block(table);
     set_row(table, table->row_count++, vector);
     table->unnormalized_count += is_unnormalized(table, vector->row);
-    return 1 + (table->word_count > 0 ? follow_mean(table) : 0);
+    return 1 + (table->binary_size > 0 ? follow_mean(table) : 0);
 }
 
 void vector_table_remove(struct vector_table *table, const struct stored_vector *vector)
@@ -162,7 +167,7 @@ void vector_table_remove(struct vector_table *table, const struct stored_vector 
 uint64_t vector_table_size(const struct vector_table *table)
 {
     if (table->row_count == 0) return 0;
-    return means_size(table) + binary_size(table) +
+    return means_size(table) + all_binary_size(table) +
            block_count(table) * (block_size(table) + 2 * sizeof(void *));
 }
 

@@ -6,8 +6,9 @@
 #define KV_SEARCH_VECTOR_TABLE_H
 
 #include "node/search/quantize.h"
+#include "node/search/binary_codes.h"
 
-#define VECTOR_BLOCK_ROWS 64u
+#define VECTOR_BLOCK_ROWS BINARY_CODES_ROWS
 
 /* A vector within its document. */
 struct stored_vector {
@@ -23,9 +24,9 @@ struct vector_block {
 
 struct vector_table {
     uint32_t dimensions;
-    uint32_t word_count; /* Of a binary code; 0: there are none. */
+    uint32_t binary_size; /* Of a binary code; 0: there are none. */
     struct vector_block **blocks;
-    uint64_t *binary;        /* The binary codes are small, and adjacent ones are scanned faster. */
+    uint8_t *binary;         /* The binary codes are small, and adjacent ones are scanned faster. */
     uint32_t block_capacity; /* Of both arrays. */
     uint32_t row_count;
     uint32_t unnormalized_count; /* Rows whose length is not about 1. */
@@ -42,16 +43,16 @@ static inline uint64_t vector_stored_size(uint32_t dimensions)
 }
 static inline uint64_t vector_row_size_max(uint32_t dimensions)
 {
-    return sizeof(void *) + quantize_size(dimensions) +
-           quantize_word_count(dimensions) * sizeof(uint64_t);
+    return sizeof(void *) + quantize_size(dimensions) + binary_codes_size(dimensions);
 }
 static inline struct stored_vector *vector_table_at(const struct vector_table *table, uint32_t row)
 {
     return table->blocks[row / VECTOR_BLOCK_ROWS]->vectors[row % VECTOR_BLOCK_ROWS];
 }
-static inline uint64_t *vector_table_binary(const struct vector_table *table, uint64_t row)
+/* The block of binary codes that has @row. */
+static inline uint8_t *vector_table_binary(const struct vector_table *table, uint64_t row)
 {
-    return table->binary + row * table->word_count;
+    return table->binary + (row - row % VECTOR_BLOCK_ROWS) * table->binary_size;
 }
 static inline struct quantized *vector_table_scalar(const struct vector_table *table, uint64_t row)
 {

@@ -1,7 +1,7 @@
 /* Quantized scans, compared with the distances of all vectors. */
 #include <math.h>
 
-#include "node/search/quantize.h"
+#include "node/search/vector_table.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 #include "tests/node/search_fixture.h"
@@ -56,21 +56,28 @@ TEST(search_vectors, the_bound_never_exceeds_the_distance)
     }
 }
 
-TEST(search_vectors, the_hamming_distance_counts_opposite_sides_of_the_mean)
+/* The query is equally far from the mean in all dimensions, so each has the weight 1. */
+TEST(search_vectors, a_binary_distance_counts_opposite_sides_of_the_mean)
 {
+    float *mean = vectors[1];
+    float *query = vectors[2];
     for (uint32_t dimensions = 1; dimensions <= DIMENSIONS; dimensions++) {
-        uint64_t codes[2][DIMENSIONS / 64];
-        uint16_t distance = 0;
-        uint32_t expected = 0;
-        for (uint32_t i = 0; i < dimensions; i++) {
-            for (uint32_t row = 0; row < 3; row++) vectors[row][i] = noise();
-            expected += (vectors[0][i] > vectors[2][i]) != (vectors[1][i] > vectors[2][i]);
+        uint8_t block[DIMENSIONS / 8 * BINARY_CODES_ROWS];
+        struct binary_codes_lookup lookups[DIMENSIONS / 8];
+        uint16_t distances[BINARY_CODES_ROWS];
+        uint16_t expected[BINARY_CODES_ROWS] = {0};
+        for (uint32_t i = 0; i < dimensions; i++) mean[i] = noise();
+        for (uint32_t i = 0; i < dimensions; i++) query[i] = mean[i] + copysignf(1, noise());
+        for (uint32_t row = 0; row < BINARY_CODES_ROWS; row++) {
+            for (uint32_t i = 0; i < dimensions; i++) {
+                vectors[0][i] = noise();
+                if ((vectors[0][i] > mean[i]) != (query[i] > mean[i])) expected[row]++;
+            }
+            binary_codes_encode(vectors[0], mean, dimensions, block, row);
         }
-        quantize_binary(vectors[0], vectors[2], dimensions, codes[0]);
-        quantize_binary(vectors[1], vectors[2], dimensions, codes[1]);
-        quantize_hamming(codes[0], quantize_word_count(dimensions), codes[1], 1, &distance,
-                         codes[1]);
-        EXPECT_EQ(distance, expected);
+        binary_codes_prepare(query, mean, dimensions, lookups);
+        binary_codes_measure(lookups, binary_codes_size(dimensions), block, distances, block);
+        EXPECT_BYTES(distances, expected, sizeof expected);
     }
 }
 
@@ -203,6 +210,12 @@ TEST(search_vectors, only_the_option_makes_hnsw_approximate)
     for (uint32_t i = 0; i < 3; i++) hits += count_hits(VECTOR_COSINE, "*", "");
     EXPECT_TRUE(hits >= 550 && hits < 600);
     EXPECT_EQ(count_hits(VECTOR_COSINE, "*", "EF_RUNTIME 100"), 200);
+
+    /* The only match has the greatest possible binary distance. */
+    for (uint32_t i = 0; i < DIMENSIONS; i++) vectors[COUNT][i] = 4 - vectors[0][i];
+    EXPECT_TEXT(ask_with_vector(
+                    "FT.SEARCH i '(-@n>0)=>[KNN 1 @v $q]' NOCONTENT DIALECT 2 PARAMS 2 q", COUNT),
+                "1 0");
 
     /* Documents that the filter or the permissions exclude do not use up the candidates. */
     memset(is_eligible, 0, 2300);
