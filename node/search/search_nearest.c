@@ -5,7 +5,7 @@
 #include "node/engine/cluster_options.h"
 
 #define FILTER_SHARE 8u /* Testing a document costs as much as scanning so many rows. */
-#define CANDIDATES_PER_NEIGHBOR 16u
+#define CANDIDATES_PER_NEIGHBOR 20u
 #define EF_RUNTIME_DEFAULT 10u
 #define BYTES_PER_UNIT 4096u
 #define PREFETCH_ROWS 6u
@@ -192,7 +192,7 @@ static uint64_t approximate_count(const struct scan *scan)
     if (width == 0) width = scan->match->index->schema.fields[scan->field].hnsw_ef_runtime;
     if (width < EF_RUNTIME_DEFAULT) width = EF_RUNTIME_DEFAULT;
     if (width < scan->heap_count) width = scan->heap_count;
-    const double count = CANDIDATES_PER_NEIGHBOR * (double)width + sqrt(table->row_count) / 4;
+    const double count = CANDIDATES_PER_NEIGHBOR * (double)width + sqrt(table->row_count) / 2;
     return count * 4 < table->row_count ? (uint64_t)count : 0;
 }
 
