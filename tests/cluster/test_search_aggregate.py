@@ -38,7 +38,8 @@ class Aggregation(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(ShardedCluster(2, shards=2, split=[0], memory_limit="128mb", **PATIENT))
+        limit = "128mb" if harness.SLOW == 1 else "2gb"  # The memory of a sanitizer counts too.
+        cls.cluster = cls.enterClassContext(ShardedCluster(2, shards=2, split=[0], memory_limit=limit, **PATIENT))
         chance = random.Random(1)
         cls.documents = {f"doc:{number:04}": document(chance) for number in range(COUNT)}
         cls.clients = [cls.enterClassContext(node.client(PATIENCE)) for node in cls.cluster.nodes]
