@@ -29,8 +29,8 @@ MUTANTS = [
     (
         "index: the bound of a distance ignores the quantization error",
         "node/search/quantize.c",
-        " + x * b->error",
-        "",
+        "per_error = x + query->error",
+        "per_error = 0",
         VECTORS,
     ),
     (

@@ -9,6 +9,7 @@
 #endif
 
 #define CODE_MAX 127
+#define PREFETCH_ROWS 8u
 /* Within these bounds on the largest element, sums of products neither overflow nor lose precision by underflow. */
 #define ELEMENT_MIN 1e-12f
 #define ELEMENT_MAX 1e15f
@@ -105,7 +106,8 @@ __attribute__((target("avx2"))) static int32_t dot_with_avx2(const int8_t *a, co
                                                              uint32_t count, const int8_t *next)
 {
     __m256i sums = _mm256_setzero_si256();
-    for (uint32_t at = 0; at < count; at += QUANTIZE_GROUP) {
+#pragma GCC unroll 4
+    for (uint64_t at = 0; at < count; at += QUANTIZE_GROUP) {
         const __m256i x = _mm256_loadu_si256((const void *)(a + at));
         const __m256i y = _mm256_loadu_si256((const void *)(b + at));
         /* The first factor must be unsigned. No pair saturates, because no code is -128. */
@@ -134,9 +136,6 @@ static int32_t dot(const int8_t *a, const int8_t *b, uint32_t count, const int8_
 #else
 static int32_t dot(const int8_t *a, const int8_t *b, uint32_t count, const int8_t *next)
 {
-#if defined(__x86_64__)
-    if (__builtin_cpu_supports("avx2")) return dot_with_avx2(a, b, count, next);
-#endif
     int32_t sum = 0;
     for (uint64_t at = 0; at < count; at += QUANTIZE_GROUP) {
         for (uint64_t i = 0; i < QUANTIZE_GROUP; i++) sum += a[at + i] * b[at + i];
@@ -146,19 +145,49 @@ static int32_t dot(const int8_t *a, const int8_t *b, uint32_t count, const int8_
 }
 #endif
 
-/* An infinite error makes the bound negative or NaN, and so the result false. */
-bool quantize_is_beyond(const struct vector_format *format, const struct quantized *a,
-                        const struct quantized *b, double limit, const struct quantized *next)
+/* An infinite error makes a bound negative or NaN, so that its row is not beyond the limit. */
+static inline __attribute__((always_inline)) uint32_t count_beyond(
+    const struct vector_format *format, const struct quantized *query,
+    const struct quantized *const *rows, uint32_t count, double limit,
+    int32_t (*multiply)(const int8_t *a, const int8_t *b, uint32_t count, const int8_t *next))
 {
-    const double x = a->length;
-    const double y = b->length;
+    const double x = query->length;
     /* Exceeds the relative rounding error of all float sums, here and in vector_distance(). */
     const double slack = (format->dimensions + 512.0) * 0x1p-25;
-    __builtin_prefetch(next);
-    const double estimate = (double)a->scale * b->scale *
-                            dot(a->codes, b->codes, format->dimensions, next->codes);
-    /* By the Cauchy-Schwarz inequality. */
-    const double product_max = estimate + x * b->error + a->error * (y + b->error) + slack * x * y;
-    if (format->metric == VECTOR_L2) return (x * x + y * y) * (1 - slack) - 2 * product_max > limit;
-    return 1 - slack - product_max > limit;
+    /* By the Cauchy-Schwarz inequality, these factors of a row's error and length bound the error of the product. */
+    const double per_error = x + query->error;
+    const double per_length = query->error + slack * x;
+    for (uint32_t at = 0; at < count; at++) {
+        const struct quantized *row = rows[at];
+        const struct quantized *next = rows[at + PREFETCH_ROWS < count ? at + PREFETCH_ROWS : at];
+        const double y = row->length;
+        __builtin_prefetch(next);
+        const double estimate = (double)query->scale * row->scale *
+                                multiply(query->codes, row->codes, format->dimensions, next->codes);
+        const double product_max = estimate + per_error * row->error + per_length * y;
+        const double bound = format->metric == VECTOR_L2
+                                 ? (x * x + y * y) * (1 - slack) - 2 * product_max
+                                 : 1 - slack - product_max;
+        if (!(bound > limit)) return at;
+    }
+    return count;
+}
+
+#if defined(__x86_64__)
+__attribute__((target("avx2"))) static uint32_t
+count_beyond_with_avx2(const struct vector_format *format, const struct quantized *query,
+                       const struct quantized *const *rows, uint32_t count, double limit)
+{
+    return count_beyond(format, query, rows, count, limit, dot_with_avx2);
+}
+#endif
+
+uint32_t quantize_count_beyond(const struct vector_format *format, const struct quantized *query,
+                               const struct quantized *const *rows, uint32_t count, double limit)
+{
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2"))
+        return count_beyond_with_avx2(format, query, rows, count, limit);
+#endif
+    return count_beyond(format, query, rows, count, limit, dot);
 }

@@ -25,8 +25,8 @@ static inline bool quantize_is_normalized(const struct quantized *vector)
     return vector->length > 0.98f && vector->length < 1.02f;
 }
 void quantize_scalar(const float *vector, uint32_t dimensions, struct quantized *out);
-/* True only if vector_distance() of the originals exceeds @limit. Meanwhile prefetches @next. */
-bool quantize_is_beyond(const struct vector_format *format, const struct quantized *a,
-                        const struct quantized *b, double limit, const struct quantized *next);
+/* Returns how many of the @count @rows, from the first on, certainly have a vector_distance() above @limit. */
+uint32_t quantize_count_beyond(const struct vector_format *format, const struct quantized *query,
+                               const struct quantized *const *rows, uint32_t count, double limit);
 
 #endif

@@ -8,7 +8,8 @@
 #define CANDIDATES_PER_NEIGHBOR 20u
 #define EF_RUNTIME_DEFAULT 10u
 #define BYTES_PER_UNIT 4096u
-#define PREFETCH_ROWS 6u
+#define BATCH_BLOCKS 8u
+#define BATCH_ROWS (BATCH_BLOCKS * VECTOR_BLOCK_ROWS)
 #define SAMPLE_STEP 7u
 #define GROUP_ROWS 16u
 
@@ -79,12 +80,8 @@ static bool is_knn_candidate(struct scan *scan, const struct search_document *do
     return true;
 }
 
-/* @next is a row that will be visited soon. */
-static void visit(struct scan *scan, uint32_t row, uint32_t next)
+static void visit(struct scan *scan, uint32_t row)
 {
-    if (quantize_is_beyond(scan->format, scan->quantized, vector_table_scalar(scan->table, row),
-                           scan->limit, vector_table_scalar(scan->table, next)))
-        return;
     const struct stored_vector *vector = vector_table_at(scan->table, row);
     const struct search_document *document = (const void *)((const uint8_t *)vector -
                                                             vector->offset);
@@ -100,15 +97,37 @@ static uint64_t block_units(uint64_t row_size)
     return 1 + VECTOR_BLOCK_ROWS * row_size / BYTES_PER_UNIT;
 }
 
-/* Visits the @count @rows, or the first @count of the table if that is NULL. */
 static void visit_rows(struct scan *scan, const uint32_t *rows, uint32_t count)
 {
-    const uint64_t units = block_units(quantize_size(scan->table->dimensions));
-    task_expect(scan->match->eval, count / VECTOR_BLOCK_ROWS * units);
-    for (uint32_t at = 0; at < count; at++) {
-        const uint32_t next = at + PREFETCH_ROWS < count ? at + PREFETCH_ROWS : at;
-        if (at % VECTOR_BLOCK_ROWS == 0) task_work(scan->match->eval, units);
-        visit(scan, rows != NULL ? rows[at] : at, rows != NULL ? rows[next] : next);
+    const struct vector_table table = *scan->table;
+    const uint64_t units = block_units(quantize_size(table.dimensions));
+    for (uint32_t first = 0; first < count; first += BATCH_ROWS) {
+        const struct quantized *batch[BATCH_ROWS];
+        const uint32_t end = count - first < BATCH_ROWS ? count - first : BATCH_ROWS;
+        task_work(scan->match->eval, 1 + end * units / VECTOR_BLOCK_ROWS);
+        for (uint32_t at = 0; at < end; at++)
+            batch[at] = vector_table_scalar(&table, rows[first + at]);
+        for (uint32_t at = 0; at < end; at++) {
+            at += quantize_count_beyond(scan->format, scan->quantized, batch + at, end - at,
+                                        scan->limit);
+            if (at < end) visit(scan, rows[first + at]);
+        }
+    }
+}
+
+/* Alternates between the blocks of a batch, because several streams get more memory bandwidth than one. */
+static void scan_exactly(struct scan *scan)
+{
+    const uint32_t count = scan->table->row_count;
+    task_expect(scan->match->eval,
+                count / VECTOR_BLOCK_ROWS * block_units(quantize_size(scan->table->dimensions)));
+    for (uint32_t first = 0; first < count; first += BATCH_ROWS) {
+        const bool is_whole = count - first >= BATCH_ROWS;
+        uint32_t rows[BATCH_ROWS];
+        for (uint32_t at = 0; at < BATCH_ROWS; at++)
+            rows[at] = first +
+                       (is_whole ? at % BATCH_BLOCKS * VECTOR_BLOCK_ROWS + at / BATCH_BLOCKS : at);
+        visit_rows(scan, rows, is_whole ? BATCH_ROWS : count - first);
     }
 }
 
@@ -237,7 +256,7 @@ static void scan_neighbors(struct search_match *match, struct buf *documents)
     if (count > 0) {
         scan_approximately(&scan, count);
     } else {
-        visit_rows(&scan, NULL, scan.table->row_count);
+        scan_exactly(&scan);
     }
 }
 
@@ -251,7 +270,7 @@ bool search_nearest_collect(struct search_match *match, uint64_t estimate, struc
     if (range != NULL) {
         struct scan scan = open_scan(match, range->field, range->vector, documents);
         scan.limit = range->radius;
-        visit_rows(&scan, NULL, scan.table->row_count);
+        scan_exactly(&scan);
         return true;
     }
     if (query->vector == NULL || query->neighbor_count == 0 ||

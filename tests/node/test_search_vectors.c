@@ -21,6 +21,12 @@ static float noise(void)
 
 /* ---- kernels --------------------------------------------------------------------------------- */
 
+static bool is_beyond(const struct vector_format *format, const struct quantized *query,
+                      const struct quantized *row, double limit)
+{
+    return quantize_count_beyond(format, query, &row, 1, limit) == 1;
+}
+
 /* Returns true if the bound excludes a limit that is clearly too low. */
 static bool check_bound(const struct vector_format *format, const float *a, const float *b)
 {
@@ -29,9 +35,8 @@ static bool check_bound(const struct vector_format *format, const float *a, cons
     quantize_scalar(a, format->dimensions, x);
     quantize_scalar(b, format->dimensions, y);
     const double distance = vector_distance(format, a, b, 0);
-    EXPECT_FALSE(quantize_is_beyond(format, x, y, distance, y));
-    const bool is_tight = quantize_is_beyond(format, x, y,
-                                             distance - 0.05 * x->length * y->length - 1e-3, y);
+    EXPECT_FALSE(is_beyond(format, x, y, distance));
+    const bool is_tight = is_beyond(format, x, y, distance - 0.05 * x->length * y->length - 1e-3);
     mem_free(x);
     mem_free(y);
     return is_tight;
