@@ -18,7 +18,7 @@ jobs:
       matrix:
         # tests/runner/test_runner.py compares this list with the parts that exist.
         part: [format, tidy, lint, analyzer, build, unit, sim, seeds, mutants.core, mutants.shards,
-               sanitize.unit, sanitize.cluster, tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
+               sanitize.unit, sanitize.cluster, sanitize.search, tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
                cluster.operations, cluster.upgrades, cluster.features, power,
                compat.redis, compat.clients, compat.queues,
                compat.agents, deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,

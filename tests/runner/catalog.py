@@ -21,6 +21,7 @@ PARTS = {
     "mutants.shards": "the tests find planted bugs in sharding",
     "sanitize.unit": "unit tests, scenarios and the fuzz corpora under ASan and UBSan",
     "sanitize.cluster": "real processes under ASan and UBSan, above all kvctl's backup and export code",
+    "sanitize.search": "searches and the import of indexes under ASan and UBSan",
     "tsan": "libkvclient and sharded clusters under ThreadSanitizer",
     "arm64": "an arm64 build under QEMU: unit tests, the simulator, real processes",
     "fuzz": "each libFuzzer target, starting from its corpus",
@@ -83,8 +84,8 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
 # tests with real processes, and shards have their own threads only there.
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
-              "|undo|undo_conflicts|undo_history|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads"
-              "|search|search_aggregate|search_cursors|import_search")
+              "|undo|undo_conflicts|undo_history|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
+SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search"
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
               "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics"
               "|search_cursors")
@@ -163,6 +164,7 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
                                   options, "test_strings_and_keys", "the_redis_of_this_machine", ".Monitoring.")
 
     for part, pattern, name, folder in (("sanitize.cluster", UNDER_ASAN, "asan", "build/asan/bin"),
+                                        ("sanitize.search", SEARCH_UNDER_ASAN, "asan", "build/asan/bin"),
                                         ("tsan", UNDER_TSAN, tsan_build(options), "build/tsan/bin"),
                                         ("arm64", UNDER_QEMU, "arm64", "build/arm64/emulated")):
         for path in sorted(Path("tests/cluster").glob("test_*.py")):
