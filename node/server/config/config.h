@@ -75,6 +75,7 @@ struct config {
     bool is_excepted;          /* The host has set insecure by itself (exposure.h), */
     uint32_t public_listeners; /* and found that other machines reach these: a bit for each. */
     char http_password[CONFIG_SECRET_MAX + 1];
+    char encryption_key_file[CONFIG_PATH_MAX];
     char tls_cert_file[CONFIG_PATH_MAX], tls_key_file[CONFIG_PATH_MAX];
     char tls_ca_file[CONFIG_PATH_MAX], tls_crl_file[CONFIG_PATH_MAX];
     enum config_certify tls_auth_clients;

@@ -25,6 +25,8 @@ const struct row config_rows[] = {
         "failure domain; a shard's replicas are placed in different zones", NAME_VALUES),
     ROW(data, KIND_PATH, "data", "./data", "data directory, locked while in use",
         "a path of at most 1023 bytes"),
+    FILE_ROW(encryption_key_file, "encryption-key-file",
+             "master key for encryption at rest, as `openssl rand -hex 32` writes it"),
     ROW(client, KIND_LISTENER, "client", "127.0.0.1:6379",
         "listener for standalone clients: any node accepts any command", ADDRESS_VALUES " or off"),
     ROW(cluster_client, KIND_LISTENER, "cluster-client", "off",
