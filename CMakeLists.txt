@@ -67,8 +67,8 @@ add_custom_command(OUTPUT commit.c commit.always VERBATIM COMMENT "Checking the 
   COMMAND ${CMAKE_COMMAND} -DTOP=${PROJECT_SOURCE_DIR} -DOUT=commit.c -P ${PROJECT_SOURCE_DIR}/deploy/cmake/commit.cmake)
 list(APPEND core_sources ${PROJECT_BINARY_DIR}/commit.c)
 
-# Checksums take twenty times as long without the optimizer.
-set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c APPEND PROPERTY COMPILE_OPTIONS -O2)
+# Checksums and encryption take up to twenty times as long without the optimizer.
+set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c storage/sector_cipher.c APPEND PROPERTY COMPILE_OPTIONS -O2)
 # Fused multiply-add rounds differently, and all nodes must compute the same distances.
 set_property(SOURCE node/search/vector.c node/search/quantize.c node/search/binary_codes.c
              APPEND PROPERTY COMPILE_OPTIONS -O2 -ffp-contract=off)
@@ -84,9 +84,9 @@ function(kv_library name)
   target_link_libraries(${name} PUBLIC kv_flags ${arg_LINK})
 endfunction()
 
-kv_library(kv_storage ${storage_sources} LINK PkgConfig::XXHASH PkgConfig::LZ4 Threads::Threads)
+kv_library(kv_storage ${storage_sources} LINK PkgConfig::XXHASH PkgConfig::LZ4 PkgConfig::CRYPTO Threads::Threads)
 if(raft_sources)
-  kv_library(kv_raft ${raft_sources} LINK kv_storage PkgConfig::RAFT)
+  kv_library(kv_raft ${raft_sources} LINK kv_storage kv_libraft)
 endif()
 if(protocol_sources)
   kv_library(kv_protocol ${protocol_sources} LINK kv_storage)
@@ -111,7 +111,7 @@ endif()
 if(ctl_sources AND TARGET kvclient_static)
   # Its commands are a library so that tests can call their parts.
   list(REMOVE_ITEM ctl_sources ${PROJECT_SOURCE_DIR}/client/kvctl/kvctl.c)
-  # Of the server's libraries only what reads and writes files is taken: neither libraft nor libuv is needed to run it.
+  # Of the server's libraries only what reads and writes files is taken: libuv is not needed to run it.
   kv_library(kv_ctl ${ctl_sources} LINK kvclient_static kv_core PkgConfig::SSL PkgConfig::EXPAT PkgConfig::JANSSON)
   target_include_directories(kv_ctl SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
   add_executable(kvctl client/kvctl/kvctl.c)
