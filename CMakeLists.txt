@@ -107,6 +107,9 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/node/server/host/main.c)
   target_link_libraries(kvnode PRIVATE kv_host)
   # Names instead of addresses in the stack that a failed CHECK prints.
   target_link_options(kvnode PRIVATE -rdynamic)
+  # Under this name it takes the options of Redis. The link is not in bin, where it could shadow an installed Redis.
+  file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/libexec/flashkv)
+  file(CREATE_LINK ../../bin/kvnode ${PROJECT_BINARY_DIR}/libexec/flashkv/redis-server SYMBOLIC)
 endif()
 if(ctl_sources AND TARGET kvclient_static)
   # Its commands are a library so that tests can call their parts.

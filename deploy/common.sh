@@ -42,7 +42,8 @@ find_pid() {
     case "$pid" in '' | *[!0-9]*) return 1 ;; esac
     [ -r "/proc/$pid/cmdline" ] || return 1
     mapfile -d '' -t words <"/proc/$pid/cmdline" 2>/dev/null || return 1
-    # An exiting process has an empty command line.
-    [ "${#words[@]}" -gt 2 ] && [ "${words[0]##*/}" = kvnode ] || return 1
-    [ "${words[1]}" = --config ] && [ "${words[2]}" = "$conf" ]
+    # An exiting process has an empty command line. That of the tarball has the loader's arguments first.
+    [ "${#words[@]}" -gt 2 ] && [ "$(cat "/proc/$pid/comm" 2>/dev/null)" = kvnode ] || return 1
+    local IFS=$'\n'
+    [[ "${words[*]}$IFS" = *"$IFS--config$IFS$conf$IFS"* ]]
 }

@@ -199,3 +199,8 @@ endforeach()
 target_link_libraries(fuzz_cluster_slots PRIVATE kv_bench)
 # The archive hides the internal functions that this target calls.
 target_sources(fuzz_slot_table PRIVATE $<TARGET_OBJECTS:kvclient_objects>)
+
+# deploy/tarball/assemble compiles these for the tarball. Here they get the project's warnings and static analysis.
+add_library(kv_tarball OBJECT deploy/tarball/launcher.c deploy/tarball/portable.c)
+target_compile_definitions(kv_tarball PRIVATE PROGRAM="kvnode")
+target_link_libraries(kv_tarball PRIVATE kv_flags PkgConfig::CRYPTO)

@@ -99,6 +99,19 @@ class Packages(unittest.TestCase):
             *glob.glob(self.packages + "/*.deb"),
         )
 
+    def test_libraft_is_built_in_and_credited(self):
+        for name in ("flashkv", "flashkv-client"):
+            self.assertNotIn("raft", run("dpkg-deb", "--field", self.package(name), "Depends"))
+            self.assertIn("raft (= 0.22.1", run("dpkg-deb", "--field", self.package(name), "Built-Using"))
+            self.assertIn("/copyright.libraft", run("dpkg-deb", "--contents", self.package(name)))
+
+    def test_the_link_named_redis_server_is_outside_the_path(self):
+        root = self.root("flashkv")
+        root.run("apt-get install ./packages/*.deb")
+        link = "/usr/libexec/flashkv/redis-server"
+        self.assertEqual([link], root.run("dpkg -L flashkv | grep '/redis-server$'").split())
+        self.assertIn("Redis server v=", root.run(f"{link} --version"))
+
     def test_the_archive_makes_itself_without_git(self):
         (archive,) = glob.glob(self.packages + "/flashkv-*.tar.gz")
         with tarfile.open(archive) as file:
