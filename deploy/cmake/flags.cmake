@@ -12,8 +12,10 @@ target_compile_options(kv_flags INTERFACE
   -fno-strict-aliasing -fno-omit-frame-pointer -ffunction-sections -fdata-sections
   # Nobody replaces our functions at load time, so that they may be inlined although the code is position-independent.
   -fno-semantic-interposition)
-if(PROJECT_IS_TOP_LEVEL)
-  # Not in other people's builds: a compiler that is newer than these sources may warn of more.
+# A compiler that is newer than these sources may warn of more, which must not stop other people's builds.
+set(first_untested_GNU 15)
+set(first_untested_Clang 20)
+if(PROJECT_IS_TOP_LEVEL AND CMAKE_C_COMPILER_VERSION VERSION_LESS "${first_untested_${CMAKE_C_COMPILER_ID}}")
   target_compile_options(kv_flags INTERFACE -Werror)
 endif()
 if(NOT KV_OPTIMISE STREQUAL 2 AND CMAKE_C_COMPILER_ID STREQUAL GNU)
