@@ -1,4 +1,5 @@
 # A node as a container image, built from the checkout: docker build -f deploy/Dockerfile -t flashkv .
+# With --target dev, the image replaces that of Redis in development and CI.
 FROM debian:13-slim AS build
 WORKDIR /src
 COPY deploy/deps deploy/deps
@@ -11,7 +12,7 @@ RUN cmake --preset release -DKV_TESTS=OFF \
     && deploy/rootfs build/release/bin /image \
     && install -d -m 0700 /volume/data
 
-FROM scratch
+FROM scratch AS node
 COPY --from=build /image/ /
 # A new volume inherits the owner of this directory.
 COPY --from=build --chown=7379:7379 /volume/ /
@@ -30,3 +31,26 @@ ENV PATH=/usr/bin \
 EXPOSE 6379 7379 8379
 HEALTHCHECK --interval=2s --timeout=2s --start-period=20s CMD ["flashkv-ready"]
 ENTRYPOINT ["kvnode"]
+
+FROM build AS build-dev
+# Any user may write to a new volume, so that the container can run as any user.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends valkey-tools \
+    && deploy/rootfs --dev build/release/bin /image-dev \
+    && install -d -m 1777 /volume-dev/data
+
+FROM scratch AS dev
+COPY --from=build-dev /image-dev/ /
+COPY --from=build-dev --chown=999:999 /volume-dev/ /
+WORKDIR /data
+VOLUME /data
+# As in the image of Redis, other containers can connect without a password unless one is set.
+ENV PATH=/usr/local/bin:/usr/bin \
+    LANG=C.UTF-8 \
+    KVNODE_INSECURE=yes
+EXPOSE 6379
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["redis-server"]
+
+# The last stage is the default target.
+FROM node

@@ -9,6 +9,7 @@ import re
 import sys
 import time
 import unittest
+from pathlib import Path
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
@@ -23,6 +24,7 @@ from harness import Client
 from s3 import S3
 
 IMAGE = "flashkv-test"
+DEV_IMAGE = "flashkv-test-dev"
 BASE = "debian:13-slim"
 NODES = ("node1", "node2", "node3")
 SIZE_MAX = 38e6  # libcurl and the libraries that Debian links it with take about a third.
@@ -64,20 +66,20 @@ class Containers(unittest.TestCase):
 
     @classmethod
     def build_from_programs(cls):
-        """The last stage of the Dockerfile, from the files that the first one would have made."""
+        """The final stages of the Dockerfile, from the files that the build stages would have made."""
+        dockerfile = read("deploy", "Dockerfile")
         tools.root_of_image(os.path.join(cls.folder, "image"))
-        os.makedirs(os.path.join(cls.folder, "volume", "data"), mode=0o700)
-        last = read("deploy", "Dockerfile").partition("\nFROM scratch\n")[2]
-        with open(
-            os.path.join(cls.folder, "Dockerfile"), "w", encoding="utf-8"
-        ) as file:
-            file.write(
-                "FROM scratch\n"
-                + last.replace("--from=build ", "")
-                .replace(" /image/", " image/")
-                .replace(" /volume/", " volume/")
-            )
-        cls.engine.run("docker", "build", "--tag", IMAGE, cls.folder)
+        tools.root_of_image(os.path.join(cls.folder, "image-dev"), "--dev")
+        for command in re.findall(r"install -d .*", dockerfile):
+            cls.engine.run(*command.replace(" /", " ").split(), cwd=cls.folder)
+        stages = [stage for stage in re.split(r"(?m)^(?=FROM )", dockerfile) if " AS build" not in stage]
+        Path(cls.folder, "Dockerfile").write_text(re.sub(r"--from=\S+ ", "", "".join(stages)), encoding="utf-8")
+        cls.build(cls.folder)
+
+    @classmethod
+    def build(cls, *options):
+        for image in (["--tag", IMAGE], ["--tag", DEV_IMAGE, "--target", "dev"]):
+            cls.engine.run("docker", "build", *image, *options, cwd=harness.TOP, seconds=1800)
 
     @classmethod
     def build_from_sources(cls):
@@ -105,19 +107,7 @@ class Containers(unittest.TestCase):
             cls.engine.run(
                 "sh", "-c", f"tar -C {base} -c . | docker import - {BASE}", seconds=300
             )
-        cls.engine.run(
-            "docker",
-            "build",
-            "--network",
-            "host",
-            "--file",
-            "deploy/Dockerfile",
-            "--tag",
-            IMAGE,
-            ".",
-            cwd=harness.TOP,
-            seconds=1800,
-        )
+        cls.build("--network", "host", "--file", "deploy/Dockerfile", ".")
 
     @classmethod
     def compose(cls, *words, check=True, **variables):
@@ -180,7 +170,7 @@ class Containers(unittest.TestCase):
         self.engine.run("docker", "cp", f"{name}:/src", context)
         copied = checkout.files(context)
         self.assertEqual(set(), copied & litter)
-        code = r"(client|node|raft|storage)/.*(?<!\.py)|LICENSE|deploy/(certs|deps|ready|rootfs)"
+        code = r"(client|node|raft|storage)/.*(?<!\.py)|LICENSE|deploy/(certs|collect.sh|deps|entrypoint|ready|rootfs)"
         self.assertEqual(set(), {path for path in checkout.files(top) - litter - copied if re.fullmatch(code, path)})
         self.engine.run("cmake", "--preset", "release", "-DKV_TESTS=OFF", cwd=context)
         self.engine.run("cmake", "--build", "--preset", "release", "--target", "page_files.c", cwd=context)
@@ -235,6 +225,56 @@ class Containers(unittest.TestCase):
             done = self.engine.run(*run, "--network=host", *variables, "--env=no_proxy=*", "--entrypoint=kvctl", IMAGE,
                                    "backup", "list", "s3://missing/db", check=False)
         self.assertIn("the bucket does not exist", done.stderr)
+
+    def test_a_recreated_container_opens_its_volume(self):
+        name = f"{IMAGE}-recreated"
+        self.addCleanup(self.engine.run, "docker", "volume", "rm", name)
+        self.addCleanup(self.engine.run, "docker", "rm", "--force", name, check=False)
+        for command, reply in ((["set", "k", "kept"], "OK"), (["get", "k"], "kept")):
+            self.engine.run("docker", "run", "--detach", "--network=none", "--name", name, f"--volume={name}:/data", IMAGE, "--insecure")
+            self.assertIn(reply, self.engine.run("docker", "exec", name, "kvctl", "--timeout", "30s", *command).stdout)
+            self.engine.run("docker", "rm", "--force", name)
+
+    def test_the_development_image_replaces_that_of_redis(self):
+        project = Path(self.folder, DEV_IMAGE)
+        project.mkdir()
+        (project / "compose.yml").write_text(read("tests/deploy/redis-compose.yml").replace("image: redis", f"image: {DEV_IMAGE}"))
+        (project / "redis.conf").write_text("bind 0.0.0.0\ndir /data\nappendonly yes\nrequirepass in-the-file\n")
+        passwords = {"file": "in-the-file", "shell": "from-the-shell"}
+
+        def compose(*words):
+            return self.engine.run(self.compose_path, *words, cwd=project).stdout.strip()
+
+        def up():
+            try:
+                compose("up", "--detach", "--wait")
+            except AssertionError:
+                print(compose("logs", "--no-color", "--tail", "10"))
+                raise
+
+        def call(service, *command, has_password=True):
+            password = ["-a", passwords[service]] if has_password and service in passwords else []
+            return compose("exec", "-T", "plain", "redis-cli", "-h", service, *password, *command)
+
+        self.addCleanup(compose, "down", "--volumes")
+        up()
+        services = compose("config", "--services").split()
+        for service in services:
+            self.assertEqual("OK", call(service, "set", "k", service))
+        for service in passwords:
+            self.assertIn("NOAUTH", call(service, "get", "k", has_password=False))
+        self.assertEqual("PONG", compose("exec", "-T", "file", "redis-cli", "ping"))
+        self.assertIn(str(100 << 20), call("flags", "config", "get", "maxmemory"))
+        with Client(int(compose("port", "plain", "6379").rpartition(":")[2]), 20) as client:
+            self.assertEqual(b"plain", client.call("GET", "k"))
+        for service, user in (("plain", 999), ("bind-mount", 999), ("non-root", 1234)):
+            self.assertIn(f"Uid:\t{user}\t", compose("exec", "-T", service, "cat", "/proc/1/status"))
+
+        compose("stop")
+        self.assertEqual(["0"] * len(services), compose("ps", "--all", "--format", "{{.ExitCode}}").split())
+        compose("down")
+        up()
+        self.assertEqual(services, [call(service, "get", "k") for service in services])
 
     # ---- compose ----
 

@@ -133,14 +133,14 @@ def program(name, package, exact=False):
     return path
 
 
-def root_of_image(folder):
+def root_of_image(folder, *options):
     """The files of the image, with the programs under test."""
     if not shutil.which("dpkg-query"):
         raise unittest.SkipTest(
             "the image is made of Debian's files, and this is no Debian"
         )
     subprocess.run(
-        [os.path.join(harness.TOP, "deploy", "rootfs"), harness.BIN, folder],
+        [os.path.join(harness.TOP, "deploy", "rootfs"), *options, harness.BIN, folder],
         check=True,
         timeout=300,
     )
