@@ -72,11 +72,15 @@ struct disk_op {
     void *owner;                      /* The submitter's. */
     struct disk_op *next;             /* The disk's while the operation is under way, */
     uint64_t zeros;                   /* and so is this: how many of @unused it writes. */
+    /* NULL, except from a wrapper (encrypted_disk.h). The disk calls it once, on the lane's thread, when the operation
+     * begins. It may change @offset, @size and @data. False: the operation is complete, and @result is set. */
+    bool (*prepare)(struct disk_op *op);
 };
 
 struct disk {
     void *context;
     const char *io; /* Display name of the method for small log writes; NULL: there is no kernel. */
+    const struct keyring *keyring; /* NULL: the files are not encrypted. */
 
     /* @writable: also for write. The file must exist: ERR_NOT_FOUND otherwise. */
     enum err (*open)(void *context, const char *name, bool writable, disk_file *file);

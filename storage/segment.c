@@ -157,7 +157,14 @@ bool segment_group_resembles(struct slice bytes, uint64_t file_id, uint64_t offs
     const uint32_t different = count_bits(get_u32(at) ^ GROUP_MAGIC) +
                                count_bits(get_u32(at + 12) ^ (uint32_t)offset) +
                                count_bits(get_u32(at + 40) ^ (uint32_t)file_id);
-    return different <= ROTTEN_BITS_MAX;
+    if (different <= ROTTEN_BITS_MAX) return true;
+
+    /* In an encrypted file, a flipped bit garbles 16 bytes: either those with the magic and the offset, or those with
+     * the file id and the zero. An intact header from another file or offset has both the magic and the zero. */
+    const bool has_magic = get_u32(at) == GROUP_MAGIC;
+    const bool has_zero = get_u32(at + 44) == 0;
+    if (has_magic) return !has_zero && get_u32(at + 12) == offset;
+    return has_zero && get_u32(at + 40) == (uint32_t)file_id;
 }
 
 enum err segment_group_verify(struct slice bytes, const struct segment_group *group,

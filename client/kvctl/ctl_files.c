@@ -218,7 +218,7 @@ static enum err files_list(void *context, const char *name, struct buf *names)
     struct buf found = {0};
     uint32_t count = 0;
     DIR *listing = NULL;
-    const enum err opened = open_listing(folder_of(context), name, &listing);
+    const enum err opened = open_listing(folder_of(context), name[0] != 0 ? name : ".", &listing);
     if (listing == NULL) return opened;
     for (const struct dirent *entry = readdir(listing); entry != NULL; entry = readdir(listing)) {
         struct stat status;
@@ -268,6 +268,7 @@ static enum err run_read(void *context, const struct disk_op *op)
 static void run(void *context, struct disk_op *op)
 {
     struct stat status;
+    if (op->prepare != NULL && !op->prepare(op)) return;
     switch (op->kind) {
     case DISK_WRITE:
         op->result = op->sync ? files_write_sync(context, op->file, op->offset, op->data)
@@ -290,7 +291,6 @@ static void run(void *context, struct disk_op *op)
         }
         break;
     }
-    op->done(op);
 }
 
 static void files_submit(void *context, struct disk_op *op)
@@ -311,6 +311,7 @@ static void files_wait(void *context, struct disk_op *op)
         files->first = next->next;
         if (files->first == NULL) files->last = NULL;
         run(context, next);
+        next->done(next);
     }
 }
 

@@ -5,6 +5,7 @@ A test is a program: it defines unittest classes and ends with harness.main(). O
     --long      more rounds
     NAME...     only tests whose names contain one of these
 The environment variable SEED replaces the fixed seeds of random workloads.
+With TEST_ENCRYPTED=1, nodes encrypt their data directories, unless a test sets the option or runs an earlier release.
 Only programs that the harness itself started are ever signalled, and none outlives it.
 """
 
@@ -29,6 +30,8 @@ LONG = False
 SLOW = 1
 # Set by the gate and the default suite, whose results must not depend on the machine's speed or on downloads.
 DETERMINISTIC = "TEST_DETERMINISTIC" in os.environ
+TEST_KEY_FILE = os.path.join(TOP, "tests/cluster/golden/master.key")
+ENCRYPTED = bool(os.environ.get("TEST_ENCRYPTED"))
 
 # Small segments, so that sealing happens in every run, and a short log for nodes that lag behind.
 SMALL = {"segment_size": "256kb", "max_value": "64kb", "retention": "1mb"}
@@ -271,6 +274,8 @@ def clean_environment(more=None):
     environment.setdefault("ASAN_OPTIONS", "abort_on_error=0:exitcode=99:verify_asan_link_order=0")
     if os.environ.get("TEST_IO_THREADS"):
         environment["KVNODE_IO_THREADS"] = os.environ["TEST_IO_THREADS"]
+    if ENCRYPTED:
+        environment.update(KVCTL_ENCRYPTION_KEY_FILE=TEST_KEY_FILE, KVCTL_PLAINTEXT="1")
     environment.update(more or {})
     return environment
 
@@ -309,6 +314,8 @@ class Node:
         }
         if self.bin not in (None, BIN):  # An earlier release.
             options.pop("autopilot", None)
+        elif ENCRYPTED:
+            options.setdefault("encryption-key-file", TEST_KEY_FILE)
         arguments = [*self.prefix, os.path.join(self.bin or BIN, "kvnode")]
         for option, value in options.items():
             if value is not None:

@@ -292,8 +292,12 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
 {
     struct host_shared *shared = host->shared;
     struct host_disk *disk = &host->disk;
-    const enum err err = host_disk_open(disk, host->config->data, message);
-    *exit_code = err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
+    const char *path = host->config->data;
+    const enum err err = host->net.shard == 0
+                             ? host_disk_open_node(disk, path, host->config->encryption_key_file,
+                                                   message)
+                             : host_disk_open_replica(disk, path, shared->keyring, message);
+    *exit_code = host_disk_exit_code(err);
     if (err != OK) return err;
     divide_resources(host);
     disk->shared_claim_ms = &shared->reserve_claim_ms;
@@ -301,6 +305,7 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
         host_maps_allow(&disk->maps, &host->loop, host->config->map_size);
         shared->map_size_max = disk->maps.size_max;
         shared->watchdog = &disk->watch;
+        shared->keyring = disk->disk.keyring;
     } else {
         disk->maps.loop = &host->loop;
         disk->maps.size_max = shared->map_size_max;
@@ -308,7 +313,9 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
     }
     if (host_disk_start(disk, &host->loop, host->config->prezero) == OK) return OK;
     *exit_code = EXIT_BAD_CONFIG;
-    return err_say(ERR_HANDLES, message, "cannot start the disk's threads: %s", strerror(errno));
+    const int code = errno;
+    host_disk_close(disk);
+    return err_say(ERR_HANDLES, message, "cannot start the disk's threads: %s", strerror(code));
 }
 
 /* The next shard to load may need the memory of the deleted keys that this one has replayed. */
@@ -342,12 +349,16 @@ void host_core_run(struct host_core *host)
     CHECK(uv_check_start(&host->check,
                          host->net.io_threads != NULL ? on_check_with_io_threads : on_check) == 0);
     CHECK(uv_prepare_start(&host->prepare, on_prepare) == 0);
+    if (host->net.shard == 0 && host->shared->keyring != NULL)
+        host_keys_start(&host->keys, &host->loop, host->config->encryption_key_file,
+                        &host->disk.disk, &host->disk.keyring);
     arm(host, uv_now(&host->loop));
     (void)uv_run(&host->loop, UV_RUN_DEFAULT);
 }
 
 void host_core_stop(struct host_core *host)
 {
+    host_keys_stop(&host->keys);
     host_hash_stop(&host->net.hash);
     if (host->core != NULL) core_destroy(host->core);
     host->core = NULL;

@@ -5,6 +5,7 @@
 #define KV_SERVER_HOST_HOST_CORE_H
 
 #include "node/server/host/host_disk.h"
+#include "node/server/host/host_keys.h"
 #include "node/server/host/host_net.h"
 #include "node/server/host/host_poll.h"
 #include "node/server/host/host_shared.h"
@@ -25,6 +26,7 @@ struct host_core {
     uv_loop_t loop;
     struct host_disk disk;
     struct host_certs certs;
+    struct host_keys keys; /* Only of core 0. */
     struct host_poll poll;
     struct core *core;
     uv_prepare_t prepare;

@@ -11,7 +11,9 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "node/replication/bootstrap/encryption.h"
 #include "node/server/host/host_folder.h"
+#include "node/server/host/host_keys.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_parallel.h"
 #include "node/server/host/host_read.h"
@@ -529,6 +531,7 @@ static bool is_space_claimed(const struct host_disk *disk)
 
 static enum err run_op(struct host_disk *disk, struct disk_op *op)
 {
+    if (op->prepare != NULL && !op->prepare(op)) return op->result;
     if (op->kind == DISK_TRIM && op->size == RESERVE_REST) claim_released_space(disk, op);
     if (op->kind == DISK_CREATE && op->size > 0 && is_space_claimed(disk)) {
         op->file = -1;
@@ -604,7 +607,8 @@ static void sweep(const struct host_disk *disk)
     sweep_temporaries(disk->folder, "shard-0000/incoming");
 }
 
-enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
+/* Takes @folder and @lock. */
+static void init(struct host_disk *disk, const char *path, int folder, int lock)
 {
     *disk = (struct host_disk){
         .disk =
@@ -634,11 +638,69 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
     };
     disk->path = path;
     disk->loop_thread = uv_thread_self();
-    const enum err err = host_folder_open(path, &disk->folder, &disk->lock, message);
+    disk->folder = folder;
+    disk->lock = lock;
     host_files_init(&disk->files, disk->folder, HOST_DISK_OPEN_MAX);
     host_maps_init(&disk->maps, &disk->files);
-    if (err == OK) sweep(disk);
+}
+
+static enum err open_folder(struct host_disk *disk, const char *path, char *message)
+{
+    int folder = -1;
+    int lock = -1;
+    const enum err err = host_folder_open(path, &folder, &lock, message);
+    init(disk, path, folder, lock);
     return err;
+}
+
+enum err host_disk_open_node(struct host_disk *disk, const char *path, const char *key_file,
+                             char *message)
+{
+    struct master_keys masters;
+    enum err err = host_keys_read(key_file, &masters, message);
+    if (err != OK) return err;
+    err = open_folder(disk, path, message);
+    if (err == OK) err = encryption_open(&disk->disk, &disk->keyring, &masters, message);
+    master_key_wipe(&masters);
+    if (err == OK) sweep(disk);
+    if (err != OK) host_disk_close(disk);
+    return err;
+}
+
+enum err host_disk_open_replica(struct host_disk *disk, const char *path,
+                                const struct keyring *keyring, char *message)
+{
+    enum err err = open_folder(disk, path, message);
+    if (err == OK) err = encryption_open_replica(&disk->disk, keyring, message);
+    if (err == OK) sweep(disk);
+    if (err != OK) host_disk_close(disk);
+    return err;
+}
+
+int host_disk_exit_code(enum err err)
+{
+    return err == ERR_NOT_FOUND || err == ERR_INVALID ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
+}
+
+enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
+{
+    return host_disk_open_node(disk, path, "", message);
+}
+
+bool host_disk_peek_identity(const char *path, const char *key_file, struct identity *identity)
+{
+    char ignored[ERR_MESSAGE_SIZE];
+    struct master_keys masters;
+    struct host_disk *disk = mem_alloc(sizeof *disk);
+    init(disk, path, open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), -1);
+    if (host_keys_read(key_file, &masters, ignored) == OK &&
+        keyring_load(&disk->keyring, &disk->disk, KEYRING_FILE, &masters, ignored) == OK)
+        encrypted_disk_wrap(&disk->disk, &disk->keyring);
+    master_key_wipe(&masters);
+    const bool is_read = identity_read(&disk->disk, identity, ignored) == OK;
+    host_disk_close(disk);
+    mem_free(disk);
+    return is_read;
 }
 
 enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero)
@@ -660,6 +722,8 @@ void host_disk_close(struct host_disk *disk)
     host_watchdog_end(&disk->watch, HOST_WATCHDOG_LOOP);
     host_watchdog_stop(&disk->watch); /* The last operations may hang as well. */
     host_files_destroy(&disk->files);
+    encrypted_disk_unwrap(&disk->disk);
+    keyring_close(&disk->keyring);
     if (disk->lock >= 0) (void)close(disk->lock);
     if (disk->folder >= 0) (void)close(disk->folder);
     disk->lock = -1;

@@ -12,6 +12,7 @@
 
 #include <uv.h>
 
+#include "node/replication/bootstrap/identity.h"
 #include "node/server/config/config.h"
 #include "node/server/host/host_append.h"
 #include "node/server/host/host_files.h"
@@ -19,18 +20,20 @@
 #include "node/server/host/host_maps.h"
 #include "node/server/host/host_watchdog.h"
 #include "storage/disk.h"
+#include "storage/keyring.h"
 
 #define HOST_DISK_OPEN_MAX                                                                         \
     1024u /* files that stay open although nobody uses them, unless files.open_max says else */
 
 struct host_disk {
-    struct disk disk;              /* what the core is given */
-    const char *path;              /* of the data directory; kept */
-    int folder;                    /* the data directory */
-    int lock;                      /* holds the lock; -1: none */
-    struct host_files files;       /* given out and not closed */
-    struct host_maps maps;         /* of those, for read_now */
-    bool is_running;               /* the threads exist */
+    struct disk disk;        /* what the core is given */
+    struct keyring keyring;  /* of an encrypted node; empty in the disks of its other shards */
+    const char *path;        /* of the data directory; kept */
+    int folder;              /* the data directory */
+    int lock;                /* holds the lock; -1: none */
+    struct host_files files; /* given out and not closed */
+    struct host_maps maps;   /* of those, for read_now */
+    bool is_running;         /* the threads exist */
     _Atomic bool is_sparse_warned; /* the file system cannot reserve space: said once */
     uv_thread_t loop_thread;       /* the one that opened it */
     /* A shard that releases its reserve claims that space for a moment, or another shard's retry would take it. */
@@ -42,8 +45,19 @@ struct host_disk {
     struct host_append append;
 };
 
-/* Opens the data directory @path as host_folder_open() does, with its errors and its @message (512 bytes). */
+/* Opens the data directory @path as host_folder_open() and encryption_open() do, with their errors and their @message
+ * (512 bytes). @key_file is the option encryption-key-file. After an error there is nothing to close. */
+enum err host_disk_open_node(struct host_disk *disk, const char *path, const char *key_file,
+                             char *message);
+/* The same for another shard of a node whose disk has @keyring. */
+enum err host_disk_open_replica(struct host_disk *disk, const char *path,
+                                const struct keyring *keyring, char *message);
+/* The exit code for their error @err. */
+int host_disk_exit_code(enum err err);
+/* host_disk_open_node() without a key. */
 enum err host_disk_open(struct host_disk *disk, const char *path, char *message);
+/* Reads the identity of a directory without locking or changing it. False: opening it will say why. */
+bool host_disk_peek_identity(const char *path, const char *key_file, struct identity *identity);
 /* Starts the lanes; completions are reported by @loop. ERR_IO: no threads; see errno. */
 enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero);
 /* Finishes what was submitted (reporting it), ends the threads, gives up the lock. If started the loop has to run once

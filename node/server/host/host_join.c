@@ -57,8 +57,8 @@ int host_join_run(const struct config *config, uint64_t random, bool *is_removed
     const bool is_joining = config->join[0] != 0 && !host_files_exists(config->data, IDENTITY_FILE);
     *is_removed = false;
     if (!is_joining && !host_files_exists(config->data, REMOVAL_FILE)) return 0;
-    enum err err = host_disk_open(&disk, config->data, message);
-    if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
+    enum err err = host_disk_open_node(&disk, config->data, config->encryption_key_file, message);
+    if (err != OK) return host_disk_exit_code(err);
     err = prepare(&disk.disk, config, random, is_removed, message);
     host_disk_close(&disk);
     if (err == OK) return 0;

@@ -19,6 +19,7 @@
 
 static const char usage[] =
     "usage: kvnode recover --force --data DIR [--shard ID | --lost-shard ID...]\n"
+    "                      [--encryption-key-file FILE]\n"
     "\n"
     "For a stopped node of a cluster that has permanently lost its quorum. The node becomes a\n"
     "single-node cluster with a new id and keeps all its data. Acknowledged writes that did not\n"
@@ -39,6 +40,7 @@ bool host_rescue_wanted(int argc, char **argv)
 
 struct wish {
     const char *data;
+    const char *key_file;
     int64_t shard; /* 0: the whole cluster */
     uint64_t lost; /* A bit for each shard. */
     bool is_forced;
@@ -88,6 +90,8 @@ static bool read_wish(int argc, char **argv, struct wish *wish)
             wish->is_help = true;
         } else if (read_option(argv, &i, "--data", &value)) {
             wish->data = value;
+        } else if (read_option(argv, &i, "--encryption-key-file", &value)) {
+            wish->key_file = value;
         } else if (read_option(argv, &i, "--shard", &value)) {
             if (!read_shard(value, wish)) return false;
         } else if (read_option(argv, &i, "--lost-shard", &value)) {
@@ -252,7 +256,8 @@ static bool rejects_replica_directory(const char *data)
 
 int host_rescue_run(int argc, char **argv)
 {
-    struct wish wish = {0};
+    const char *key_file = getenv("KVNODE_ENCRYPTION_KEY_FILE");
+    struct wish wish = {.key_file = key_file != NULL ? key_file : ""};
     struct stat status;
     uv_loop_t loop;
     if (!read_wish(argc, argv, &wish)) return EXIT_BAD_CONFIG;
@@ -266,7 +271,8 @@ int host_rescue_run(int argc, char **argv)
     }
     if (rejects_replica_directory(wish.data)) return EXIT_BAD_CONFIG;
     CHECK(uv_loop_init(&loop) == 0);
-    struct host_rescue_shards shards = {.loop = &loop, .data = wish.data, .lost = wish.lost};
+    struct host_rescue_shards shards = {
+        .loop = &loop, .data = wish.data, .key_file = wish.key_file, .lost = wish.lost};
     const int code = continue_alone(&shards, (uint8_t)wish.shard);
     host_rescue_shards_close(&shards);
     (void)uv_loop_close(&loop);

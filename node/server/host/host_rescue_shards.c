@@ -5,10 +5,44 @@
 #include <unistd.h>
 
 #include "node/engine/slots/slot_owners.h"
+#include "node/server/host/host_keys.h"
 #include "node/server/host/host_process.h"
 #include "node/sharding/map/shard_loss.h"
 #include "node/sharding/map/shard_store.h"
 #include "storage/base/mem.h"
+
+#define REPLICA_KEYRING "shards/%u/" KEYRING_FILE
+
+/* A replica that was copied from another node needs a copy of that node's keyring in its directory. */
+static enum err import_keys(struct host_rescue_shards *shards, uint8_t id, char *message)
+{
+    struct host_disk *node = &shards->replicas[0]->disk;
+    struct master_keys masters;
+    char name[32];
+    (void)snprintf(name, sizeof name, REPLICA_KEYRING, id);
+    if (node->disk.keyring == NULL || !identity_has_file(&node->disk, name)) return OK;
+    enum err err = host_keys_read(shards->key_file, &masters, message);
+    if (err == OK) err = keyring_load(&node->keyring, &node->disk, name, &masters, message);
+    if (err == OK) {
+        /* At once, because opening a store writes files with the newest key. */
+        err = keyring_rotate(&node->keyring, &node->disk, &masters.list[0]);
+        if (err == OK) err = node->disk.remove(node->disk.context, name);
+        if (err != OK) (void)err_say(err, message, "cannot import %s: %s", name, err_name(err));
+    }
+    master_key_wipe(&masters);
+    return err;
+}
+
+static enum err open_disk(struct host_rescue_shards *shards, uint8_t id, char *message)
+{
+    struct host_rescue_replica *replica = shards->replicas[id];
+    if (id == 0)
+        return host_disk_open_node(&replica->disk, shards->data, shards->key_file, message);
+    const enum err err = import_keys(shards, id, message);
+    if (err != OK) return err;
+    return host_disk_open_replica(&replica->disk, replica->path,
+                                  shards->replicas[0]->disk.disk.keyring, message);
+}
 
 enum err host_rescue_shards_lock(struct host_rescue_shards *shards, uint8_t id, char *message)
 {
@@ -20,8 +54,7 @@ enum err host_rescue_shards_lock(struct host_rescue_shards *shards, uint8_t id, 
         return err_say(ERR_NOT_FOUND, message, "this node has no replica of shard %u", id);
     }
     shards->replicas[id] = replica;
-    const enum err err = host_disk_open(&replica->disk, id != 0 ? replica->path : shards->data,
-                                        message);
+    const enum err err = open_disk(shards, id, message);
     replica->has_disk = err == OK;
     if (err != OK || host_disk_start(&replica->disk, shards->loop, false) == OK) return err;
     return err_say(ERR_IO, message, "cannot start the disk's threads: %s", strerror(errno));

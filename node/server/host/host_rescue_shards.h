@@ -18,6 +18,7 @@ struct host_rescue_replica {
 /* Initialize the first three fields. */
 struct host_rescue_shards {
     uv_loop_t *loop;
+    const char *key_file; /* Empty: none. */
     const char *data;
     uint64_t lost; /* A bit for each shard whose data is given up. */
     struct host_rescue_replica *replicas[SHARDS_MAX]; /* By shard id; NULL: not opened. */

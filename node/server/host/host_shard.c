@@ -67,10 +67,7 @@ static enum err try_start(struct host_shard *shard, char *message, int *exit_cod
     struct host_core *host = &shard->host;
     if (!host->disk.is_running) {
         enum err err = host_shard_folder_prepare(shard->data, message);
-        if (err == OK) {
-            err = host_core_open_disk(host, message, exit_code);
-            if (err != OK) host_disk_close(&host->disk);
-        }
+        if (err == OK) err = host_core_open_disk(host, message, exit_code);
         if (err != OK) {
             host_loads_expect(&host->shared->loads, shard->replica.id, false);
             return err;

@@ -24,6 +24,7 @@ struct host_shared {
     uint32_t data_files_max;        /* For the descriptors of idle data files, likewise. */
     uint32_t poll_cpu_count;        /* CPUs that `busy-poll` may count on. */
     struct host_watchdog *watchdog; /* Of core 0. Its thread watches all disks. */
+    const struct keyring *keyring;  /* Of core 0. NULL: the node is not encrypted. */
 
     /* Written by the main thread. */
     _Atomic uint32_t other_count; /* Cores other than core 0. */

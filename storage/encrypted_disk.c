@@ -1,0 +1,401 @@
+#include "storage/encrypted_disk.h"
+
+#include <pthread.h>
+
+#include "storage/base/check.h"
+#include "storage/base/list.h"
+#include "storage/base/mem.h"
+#include "storage/encrypted_file.h"
+
+struct open_file {
+    bool is_exempt;
+    struct encrypted_file file;
+};
+
+struct wrapper {
+    struct disk inner;
+    const struct keyring *keyring;
+    pthread_mutex_t mutex; /* Guards @files. */
+    struct buf files;      /* struct open_file, by the handle of the inner disk. */
+    struct buf ciphers;    /* struct sector_cipher, by the number of the key; for read_now(). */
+    struct list requests;
+};
+
+/* A submitted operation. */
+struct request {
+    struct disk_op op; /* For the inner disk. */
+    struct disk_op *outer;
+    struct wrapper *wrapper;
+    struct open_file target;
+    struct buf stored;
+    struct list link;
+};
+
+bool encrypted_disk_is_exempt(const char *name)
+{
+    /* None has user data. The last three are needed when the disk is full. */
+    static const char *const exempt[] = {KEYRING_FILE, "vote", "expected", "reserve"};
+    const char *slash = strrchr(name, '/');
+    for (size_t i = 0; i < sizeof exempt / sizeof exempt[0]; i++) {
+        if (strcmp(slash != NULL ? slash + 1 : name, exempt[i]) == 0) return true;
+    }
+    return false;
+}
+
+/* ---- open files ------------------------------------------------------------------------------ */
+
+/* Returns item @number of @array, which grows with zeros. */
+static void *item_at(struct buf *array, uint64_t number, uint64_t size)
+{
+    if (array->size <= number * size) {
+        const uint64_t more = (number + 1) * size - array->size;
+        memset(buf_extend(array, more), 0, more);
+    }
+    return array->data + number * size;
+}
+
+static void register_file(struct wrapper *wrapper, struct open_file open, disk_file handle)
+{
+    open.file.handle = handle;
+    (void)pthread_mutex_lock(&wrapper->mutex);
+    memcpy(item_at(&wrapper->files, (uint64_t)handle, sizeof open), &open, sizeof open);
+    (void)pthread_mutex_unlock(&wrapper->mutex);
+}
+
+static struct open_file file_of(struct wrapper *wrapper, disk_file handle)
+{
+    struct open_file open;
+    CHECK(handle >= 0);
+    (void)pthread_mutex_lock(&wrapper->mutex);
+    memcpy(&open, item_at(&wrapper->files, (uint64_t)handle, sizeof open), sizeof open);
+    (void)pthread_mutex_unlock(&wrapper->mutex);
+    CHECK(open.file.disk != NULL);
+    return open;
+}
+
+static struct open_file file_named(struct wrapper *wrapper, const char *name)
+{
+    return (struct open_file){.is_exempt = encrypted_disk_is_exempt(name),
+                              .file = {.disk = &wrapper->inner, .handle = -1}};
+}
+
+static enum err wrapper_open(void *context, const char *name, bool writable, disk_file *file)
+{
+    struct wrapper *wrapper = context;
+    struct open_file open = file_named(wrapper, name);
+    *file = -1;
+    enum err err = wrapper->inner.open(wrapper->inner.context, name, writable, &open.file.handle);
+    if (err != OK) return err;
+    if (!open.is_exempt) err = encrypted_file_load(&open.file, wrapper->keyring);
+    /* After ERR_CORRUPT and ERR_IO, each use of the file tries its header again. */
+    if (err != OK && err != ERR_CORRUPT && err != ERR_IO) {
+        wrapper->inner.close(wrapper->inner.context, open.file.handle);
+        return err;
+    }
+    *file = open.file.handle;
+    register_file(wrapper, open, *file);
+    return OK;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static enum err wrapper_size(void *context, disk_file file, uint64_t *size)
+{
+    struct wrapper *wrapper = context;
+    const struct open_file open = file_of(wrapper, file);
+    return open.is_exempt ? wrapper->inner.size(wrapper->inner.context, file, size)
+                          : encrypted_file_size(&open.file, size);
+}
+
+static enum err read_with(const struct wrapper *wrapper, encrypted_file_reader *read,
+                          struct open_file open, uint64_t offset, void *data, uint64_t size)
+{
+    struct sector_cipher cipher;
+    if (open.is_exempt) return read(wrapper->inner.context, open.file.handle, offset, data, size);
+    enum err err = encrypted_file_load(&open.file, wrapper->keyring);
+    if (err != OK) return err == ERR_FOREIGN || err == ERR_NEWER ? ERR_CORRUPT : err;
+    sector_cipher_init(&cipher, open.file.key->secret, CIPHER_DECRYPT);
+    err = encrypted_file_read(&open.file, &cipher, read, offset, data, size);
+    sector_cipher_close(&cipher);
+    return err;
+}
+
+static enum err wrapper_read(void *context, disk_file file, uint64_t offset, void *data,
+                             uint64_t size)
+{
+    struct wrapper *wrapper = context;
+    return read_with(wrapper, wrapper->inner.read, file_of(wrapper, file), offset, data, size);
+}
+
+static enum err wrapper_read_medium(void *context, disk_file file, uint64_t offset, void *data,
+                                    uint64_t size)
+{
+    struct wrapper *wrapper = context;
+    return read_with(wrapper, wrapper->inner.read_medium, file_of(wrapper, file), offset, data,
+                     size);
+}
+
+static enum err wrapper_read_now(void *context, disk_file file, uint64_t offset, void *data,
+                                 uint64_t size)
+{
+    struct wrapper *wrapper = context;
+    const struct disk *inner = &wrapper->inner;
+    const struct open_file open = file_of(wrapper, file);
+    const struct data_key *key = open.file.key;
+    if (open.is_exempt) return inner->read_now(inner->context, file, offset, data, size);
+    if (key == NULL) return ERR_AGAIN;
+    struct sector_cipher *cipher = item_at(&wrapper->ciphers, key->number, sizeof *cipher);
+    if (cipher->data == NULL) sector_cipher_init(cipher, key->secret, CIPHER_DECRYPT);
+    return encrypted_file_read(&open.file, cipher, inner->read_now, offset, data, size);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+/* Changes @op, which is about the plaintext of @open, into the operation for the inner disk. @stored gets its data. */
+static enum err translate(const struct wrapper *wrapper, struct open_file *open, struct disk_op *op,
+                          struct buf *stored)
+{
+    enum err err = OK;
+    if (open->is_exempt) return OK;
+    if (op->kind == DISK_WRITE) {
+        if (encrypted_file_load(&open->file, wrapper->keyring) != OK) return ERR_IO;
+        /* The inner disk's zeros must begin and end at the borders of cipher blocks. */
+        if (op->unused > 0)
+            CHECK(((op->offset + op->data.size) | op->unused) % CIPHER_BLOCK_SIZE == 0);
+        err = encrypted_file_prepare_write(&open->file, &op->offset, op->data, stored);
+    } else if (op->kind == DISK_CREATE || op->kind == DISK_REPLACE) {
+        encrypted_file_encode(&open->file, wrapper->keyring, op->kind == DISK_CREATE ? op->size : 0,
+                              op->data, stored);
+    }
+    op->data = buf_slice(stored);
+    op->size = encrypted_file_stored_size(op->size);
+    return err;
+}
+
+static enum err wrapper_write_sync(void *context, disk_file file, uint64_t offset,
+                                   struct slice data)
+{
+    struct wrapper *wrapper = context;
+    struct open_file open = file_of(wrapper, file);
+    struct disk_op op = {.kind = DISK_WRITE, .offset = offset, .data = data};
+    struct buf stored = {0};
+    enum err err = translate(wrapper, &open, &op, &stored);
+    if (err == OK)
+        err = wrapper->inner.write_sync(wrapper->inner.context, file, op.offset, op.data);
+    buf_close(&stored);
+    return err;
+}
+
+static enum err wrapper_create(void *context, const char *name, uint64_t size, struct slice data,
+                               disk_file *file)
+{
+    struct wrapper *wrapper = context;
+    struct open_file open = file_named(wrapper, name);
+    struct disk_op op = {.kind = DISK_CREATE, .size = size, .data = data};
+    struct buf stored = {0};
+    enum err err = translate(wrapper, &open, &op, &stored);
+    if (err == OK)
+        err = wrapper->inner.create(wrapper->inner.context, name, op.size, op.data, file);
+    if (err == OK) register_file(wrapper, open, *file);
+    buf_close(&stored);
+    return err;
+}
+
+static enum err wrapper_replace(void *context, const char *name, struct slice data)
+{
+    struct wrapper *wrapper = context;
+    struct open_file open = file_named(wrapper, name);
+    struct disk_op op = {.kind = DISK_REPLACE, .data = data};
+    struct buf stored = {0};
+    enum err err = translate(wrapper, &open, &op, &stored);
+    if (err == OK) err = wrapper->inner.replace(wrapper->inner.context, name, op.data);
+    buf_close(&stored);
+    return err;
+}
+
+/* ---- submitted operations -------------------------------------------------------------------- */
+
+/* Executes the whole read, which may take several of the inner disk. */
+static bool prepare_read(struct disk_op *op)
+{
+    const struct request *request = op->owner;
+    const struct disk *inner = &request->wrapper->inner;
+    struct open_file open = request->target;
+    op->result = op->file < 0 ? inner->open(inner->context, op->name, false, &open.file.handle)
+                              : OK;
+    if (op->result != OK) return false;
+    op->result = read_with(request->wrapper, inner->read, open, op->offset, op->into, op->size);
+    if (op->file < 0) inner->close(inner->context, open.file.handle);
+    return false;
+}
+
+static bool prepare_change(struct disk_op *op)
+{
+    struct request *request = op->owner;
+    op->result = translate(request->wrapper, &request->target, op, &request->stored);
+    return op->result == OK;
+}
+
+static void request_destroy(struct request *request)
+{
+    list_remove(&request->link);
+    buf_close(&request->stored);
+    mem_free(request);
+}
+
+static void request_done(struct disk_op *op)
+{
+    struct request *request = op->owner;
+    struct disk_op *outer = request->outer;
+    if (op->kind == DISK_CREATE && op->result == OK)
+        register_file(request->wrapper, request->target, op->file);
+    outer->file = op->file;
+    outer->result = op->result;
+    outer->elapsed_us = op->elapsed_us;
+    outer->sync_us = op->sync_us;
+    outer->next = NULL;
+    request_destroy(request);
+    if (outer->done != NULL) outer->done(outer);
+}
+
+static void wrapper_submit(void *context, struct disk_op *op)
+{
+    struct wrapper *wrapper = context;
+    const bool has_handle = op->kind == DISK_WRITE || op->kind == DISK_TRIM ||
+                            (op->kind == DISK_READ && op->file >= 0);
+    struct request *request = mem_alloc(sizeof *request);
+    *request = (struct request){
+        .op = *op,
+        .outer = op,
+        .wrapper = wrapper,
+        .target = has_handle ? file_of(wrapper, op->file) : file_named(wrapper, op->name),
+    };
+    request->op.prepare = op->kind == DISK_READ ? prepare_read : prepare_change;
+    request->op.done = request_done;
+    request->op.owner = request;
+    list_init(&request->link);
+    list_append(&wrapper->requests, &request->link);
+    op->next = &request->op;
+    wrapper->inner.submit(wrapper->inner.context, &request->op);
+}
+
+/* ---- calls that are passed on ---------------------------------------------------------------- */
+
+static const struct disk *inner_of(void *context)
+{
+    return &((const struct wrapper *)context)->inner;
+}
+
+static void wrapper_wait(void *context, struct disk_op *op)
+{
+    const struct disk *inner = inner_of(context);
+    if (op->next == NULL) return; /* It is complete. */
+    inner->wait(inner->context, op->next);
+}
+
+static void wrapper_close(void *context, disk_file file)
+{
+    const struct disk *inner = inner_of(context);
+    inner->close(inner->context, file);
+}
+
+static void wrapper_warm(void *context, disk_file file, uint64_t offset, uint64_t size)
+{
+    const struct disk *inner = inner_of(context);
+    inner->warm(inner->context, file, ENCRYPTED_HEADER_SIZE + offset, size);
+}
+
+static enum err wrapper_rename(void *context, const char *from, const char *to)
+{
+    const struct disk *inner = inner_of(context);
+    CHECK(encrypted_disk_is_exempt(from) == encrypted_disk_is_exempt(to));
+    return inner->rename(inner->context, from, to);
+}
+
+static enum err wrapper_remove(void *context, const char *name)
+{
+    const struct disk *inner = inner_of(context);
+    return inner->remove(inner->context, name);
+}
+
+static enum err wrapper_make_folder(void *context, const char *name)
+{
+    const struct disk *inner = inner_of(context);
+    return inner->make_folder(inner->context, name);
+}
+
+static enum err wrapper_list(void *context, const char *folder, struct buf *names)
+{
+    const struct disk *inner = inner_of(context);
+    return inner->list(inner->context, folder, names);
+}
+
+static enum err wrapper_space(void *context, uint64_t *available)
+{
+    const struct disk *inner = inner_of(context);
+    return inner->space(inner->context, available);
+}
+
+static enum err wrapper_capacity(void *context, uint64_t *size)
+{
+    const struct disk *inner = inner_of(context);
+    return inner->capacity(inner->context, size);
+}
+
+static void wrapper_share(void *context, void (*work)(void *part), void *const *parts,
+                          uint32_t count)
+{
+    const struct disk *inner = inner_of(context);
+    inner->share(inner->context, work, parts, count);
+}
+
+/* ---- lifecycle ------------------------------------------------------------------------------- */
+
+void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring)
+{
+    CHECK(disk->keyring == NULL);
+    CHECK(keyring_count(keyring) > 0);
+    struct wrapper *wrapper = mem_alloc(sizeof *wrapper);
+    *wrapper = (struct wrapper){.inner = *disk, .keyring = keyring};
+    CHECK(pthread_mutex_init(&wrapper->mutex, NULL) == 0);
+    list_init(&wrapper->requests);
+    *disk = (struct disk){
+        .context = wrapper,
+        .io = wrapper->inner.io,
+        .keyring = keyring,
+        .cpu_count = wrapper->inner.cpu_count,
+        .open = wrapper_open,
+        .close = wrapper_close,
+        .size = wrapper_size,
+        .read = wrapper_read,
+        .read_now = wrapper_read_now,
+        .warm = wrapper->inner.warm != NULL ? wrapper_warm : NULL,
+        .read_medium = wrapper_read_medium,
+        .write_sync = wrapper_write_sync,
+        .create = wrapper_create,
+        .replace = wrapper_replace,
+        .rename = wrapper_rename,
+        .remove = wrapper_remove,
+        .make_folder = wrapper_make_folder,
+        .list = wrapper_list,
+        .space = wrapper_space,
+        .capacity = wrapper->inner.capacity != NULL ? wrapper_capacity : NULL,
+        .share = wrapper->inner.share != NULL ? wrapper_share : NULL,
+        .submit = wrapper_submit,
+        .wait = wrapper_wait,
+    };
+}
+
+void encrypted_disk_unwrap(struct disk *disk)
+{
+    if (disk->keyring == NULL) return;
+    struct wrapper *wrapper = disk->context;
+    *disk = wrapper->inner;
+    LIST_EACH(struct request, request, &wrapper->requests, link) request_destroy(request);
+    for (uint64_t i = 0; i < wrapper->ciphers.size / sizeof(struct sector_cipher); i++)
+        sector_cipher_close(item_at(&wrapper->ciphers, i, sizeof(struct sector_cipher)));
+    buf_close(&wrapper->ciphers);
+    buf_close(&wrapper->files);
+    (void)pthread_mutex_destroy(&wrapper->mutex);
+    mem_free(wrapper);
+}

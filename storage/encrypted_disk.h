@@ -1,0 +1,25 @@
+/* encrypted_disk.h - encryption at rest: a struct disk that encrypts the files of another (encrypted_file.h).
+ *
+ * Users of the disk see plaintext, with the same durability and the same torn writes. The differences are:
+ *   - A flipped bit changes all 16 bytes of its cipher block.
+ *   - A file whose header is lost opens, but each read gives ERR_CORRUPT or ERR_IO, so it is repaired like any other.
+ *   - open() gives ERR_FOREIGN for a file whose key is not in the keyring.
+ *   - Writes and trims round the end of a file up to 16 bytes.
+ *
+ * Submitted operations are encrypted and decrypted on the thread of their lane. A write holds a copy of its data from
+ * its start to its completion, and a read needs no memory. read_now(), submit() and wait() belong to one thread. The
+ * other calls are as thread-safe as those of the wrapped disk. */
+#ifndef KV_STORAGE_ENCRYPTED_DISK_H
+#define KV_STORAGE_ENCRYPTED_DISK_H
+
+#include "storage/disk.h"
+#include "storage/keyring.h"
+
+/* Replaces @disk with its wrapper, so that no unencrypted access remains. No file may be open. Keeps @keyring. */
+void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring);
+/* Restores @disk, if it is wrapped. Submitted operations must be complete, or must never complete. */
+void encrypted_disk_unwrap(struct disk *disk);
+/* True for the few files that stay unencrypted. */
+bool encrypted_disk_is_exempt(const char *name);
+
+#endif

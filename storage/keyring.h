@@ -1,0 +1,61 @@
+/* keyring.h - a node's data keys, and the file that holds them, encrypted with the master key (master_key.h).
+ *
+ * The file is only replaced as a whole. It has two identical copies, each padded with zeros to whole 4 KiB blocks:
+ *
+ *    0  u64 magic "KVKEYS01"     8  u32 format version    12  u32 size of the keys
+ *   16  u64 ID of the master key                          24  12 bytes: nonce
+ *   36  the keys, the oldest first, each a u64 ID and 64 bytes; AES-256-GCM, with bytes 0 .. 36 as associated data
+ *   ..  16 bytes: tag            ..  u64 XXH3-64 of all before
+ *
+ * The checksum needs no key, so corruption is never mistaken for a wrong key. A data key is durable before any file
+ * uses it, and is never removed. One thread changes a keyring, and any thread may read its atomic fields and keys. */
+#ifndef KV_STORAGE_KEYRING_H
+#define KV_STORAGE_KEYRING_H
+
+#include <stdatomic.h>
+
+#include "storage/base/prng.h"
+#include "storage/disk.h"
+#include "storage/master_key.h"
+#include "storage/sector_cipher.h"
+
+#define KEYRING_FILE "keyring"
+
+/* Immutable until keyring_close(). */
+struct data_key {
+    struct data_key *older;
+    uint32_t number; /* How many keys are older. */
+    uint64_t id;     /* Random. */
+    uint8_t secret[CIPHER_KEY_SIZE];
+};
+
+/* All zeros is an empty keyring. */
+struct keyring {
+    struct data_key *_Atomic newest; /* Encrypts new files. */
+    _Atomic uint64_t master_id;      /* Of the key that opens the file. */
+    _Atomic bool is_update_failing;  /* The host cannot read the key file, or cannot apply it. */
+    uint64_t file_hash;              /* Of the file, when it is intact. */
+    struct prng *prng;               /* The simulator's. NULL: OpenSSL's random generator. */
+};
+
+/* Wipes and frees the keys. */
+void keyring_close(struct keyring *keyring);
+/* Adds a key that is never saved, for temporary files. */
+void keyring_add_ephemeral(struct keyring *keyring);
+
+/* Adds the keys in the file @name. Changes nothing on @disk. After an error, @message says why.
+ *   ERR_INVALID  none of @masters opens it        ERR_NOT_FOUND, ERR_CORRUPT, ERR_NEWER, errors of the disk */
+enum err keyring_load(struct keyring *keyring, struct disk *disk, const char *name,
+                      const struct master_keys *masters, char *message);
+/* Adds a data key, and writes KEYRING_FILE for @master. After an error of the disk, @keyring is unchanged. */
+enum err keyring_rotate(struct keyring *keyring, struct disk *disk,
+                        const struct master_key *master);
+/* False if KEYRING_FILE is missing, unreadable, or not two copies of what was last loaded or written. */
+bool keyring_is_intact(const struct keyring *keyring, struct disk *disk);
+
+/* NULL: there is no such key. */
+const struct data_key *keyring_find(const struct keyring *keyring, uint64_t id);
+uint32_t keyring_count(const struct keyring *keyring);
+void keyring_random(const struct keyring *keyring, void *data, uint32_t size);
+
+#endif

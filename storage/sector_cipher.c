@@ -1,0 +1,121 @@
+#include "storage/sector_cipher.h"
+
+#include <pthread.h>
+
+#include <openssl/evp.h>
+
+#include "storage/base/bytes.h"
+#include "storage/base/check.h"
+
+#define SECTOR_BLOCKS 32u
+#define BATCH_SECTORS 8u
+#define BATCH_BLOCKS ((uint64_t)BATCH_SECTORS * SECTOR_BLOCKS)
+
+/* One cipher block, in a vector register. */
+typedef uint64_t cipher_block __attribute__((vector_size(CIPHER_BLOCK_SIZE)));
+typedef int32_t cipher_words __attribute__((vector_size(CIPHER_BLOCK_SIZE)));
+
+static EVP_CIPHER *aes;
+
+static void fetch_aes(void)
+{
+    aes = EVP_CIPHER_fetch(NULL, "AES-256-ECB", NULL);
+}
+
+static EVP_CIPHER_CTX *create_context(const uint8_t *key, enum cipher_direction direction)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    CHECK(pthread_once(&once, fetch_aes) == 0);
+    EVP_CIPHER_CTX *context = EVP_CIPHER_CTX_new();
+    CHECK(context != NULL);
+    CHECK(EVP_CipherInit_ex2(context, aes, key, NULL, direction == CIPHER_ENCRYPT, NULL) == 1);
+    return context;
+}
+
+void sector_cipher_init(struct sector_cipher *cipher, const uint8_t key[CIPHER_KEY_SIZE],
+                        enum cipher_direction direction)
+{
+    cipher->data = create_context(key, direction);
+    cipher->tweak = create_context(key + CIPHER_KEY_SIZE / 2, CIPHER_ENCRYPT);
+    cipher->direction = direction;
+}
+
+void sector_cipher_close(struct sector_cipher *cipher)
+{
+    EVP_CIPHER_CTX_free(cipher->data);
+    EVP_CIPHER_CTX_free(cipher->tweak);
+    *cipher = (struct sector_cipher){0};
+}
+
+static void run_aes(EVP_CIPHER_CTX *context, void *blocks, uint64_t count)
+{
+    CHECK(EVP_Cipher(context, blocks, blocks, (unsigned)(count * CIPHER_BLOCK_SIZE)) > 0);
+}
+
+static cipher_block load(const uint8_t *at)
+{
+    cipher_block block;
+    memcpy(&block, at, sizeof block);
+    return block;
+}
+
+/* Multiplies by x in GF(2^128), modulo x^128 + x^7 + x^2 + x + 1. */
+static cipher_block next_mask(cipher_block mask)
+{
+    const cipher_words signs = (cipher_words)mask >> 31;
+    const cipher_words carries = {signs[3], signs[3], signs[1], signs[1]};
+    return (mask << 1) ^ ((cipher_block)carries & (cipher_block){0x87, 1});
+}
+
+/* The same as @count calls of next_mask(), for less than a sector. */
+static cipher_block skip_masks(cipher_block mask, uint64_t count)
+{
+    if (count == 0) return mask;
+    const cipher_block carries = mask >> (64 - count);
+    const uint64_t top = carries[1];
+    return (mask << count) ^ (cipher_block) { top ^ top << 1 ^ top << 2 ^ top << 7, carries[0] };
+}
+
+/* Handles @count blocks, from block number @first of the file on. They lie in at most BATCH_SECTORS sectors. */
+static void run_batch(struct sector_cipher *cipher, cipher_block nonce, uint64_t first,
+                      uint8_t *data, uint64_t count)
+{
+    cipher_block tweaks[BATCH_SECTORS];
+    cipher_block masks[BATCH_BLOCKS];
+    cipher_block blocks[BATCH_BLOCKS];
+    const uint64_t skipped = first % SECTOR_BLOCKS;
+    for (uint64_t i = 0; i < BATCH_SECTORS; i++)
+        tweaks[i] = nonce ^ (cipher_block) { first / SECTOR_BLOCKS + i, 0 };
+    run_aes(cipher->tweak, tweaks, align_up(skipped + count, SECTOR_BLOCKS) / SECTOR_BLOCKS);
+
+    cipher_block mask = skip_masks(tweaks[0], skipped);
+    for (uint64_t i = 0; i < count; i++) {
+        if ((skipped + i) % SECTOR_BLOCKS == 0) mask = tweaks[(skipped + i) / SECTOR_BLOCKS];
+        masks[i] = mask;
+        blocks[i] = load(data + i * CIPHER_BLOCK_SIZE) ^ mask;
+        mask = next_mask(mask);
+    }
+    run_aes(cipher->data, blocks, count);
+
+    const bool keeps_zeros = cipher->direction == CIPHER_DECRYPT;
+    for (uint64_t i = 0; i < count; i++, data += CIPHER_BLOCK_SIZE) {
+        if (keeps_zeros && (get_u64(data) | get_u64(data + 8)) == 0) continue;
+        const cipher_block result = blocks[i] ^ masks[i];
+        memcpy(data, &result, sizeof result);
+    }
+}
+
+void sector_cipher_run(struct sector_cipher *cipher, const uint8_t nonce[CIPHER_BLOCK_SIZE],
+                       uint64_t offset, uint8_t *data, uint64_t size)
+{
+    CHECK(offset % CIPHER_BLOCK_SIZE == 0);
+    CHECK(size % CIPHER_BLOCK_SIZE == 0);
+    const uint64_t end = (offset + size) / CIPHER_BLOCK_SIZE;
+    for (uint64_t first = offset / CIPHER_BLOCK_SIZE; first < end;) {
+        const uint64_t room = BATCH_BLOCKS - first % SECTOR_BLOCKS;
+        const uint64_t count = end - first < room ? end - first : room;
+        run_batch(cipher, load(nonce), first, data, count);
+        first += count;
+        data += count * CIPHER_BLOCK_SIZE;
+    }
+}
