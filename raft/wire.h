@@ -105,6 +105,11 @@ enum wire_type {
     WIRE_TOUCHES = 104,
     /* A message between shards, see node/sharding/bus/bus.h. */
     WIRE_BUS = 105,
+    /* Requests to all nodes, from WIRE_LEVEL_CHUNKS on, see node/replication/fanout.h. */
+    WIRE_FANOUT = 107,
+    WIRE_FANOUT_REPLY = 108,
+    /* Invalidations for a client of the receiver, see node/pubsub/tracking/tracking_remote.h. */
+    WIRE_TRACKING = 109,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

@@ -155,7 +155,7 @@ static bool sets_cluster_option(const struct call *call)
         call->count < 4)
         return false;
     for (uint32_t at = 2; at < call->count; at += 2) {
-        if (cluster_options_has(call->args[at])) return true;
+        if (cluster_options_is_committed(call->args[at])) return true;
     }
     return false;
 }

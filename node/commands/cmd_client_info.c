@@ -11,15 +11,23 @@
 #include "node/transactions/multi/txn.h"
 #include "raft/peer.h"
 
-#define FLAGS_SIZE 12u
+#define FLAGS_SIZE 16u
 
 static const char *text_of(const char *text)
 {
     return text != NULL ? text : "";
 }
 
+/* As in Redis, the address of such a client is the socket's path with the port 0. */
+static bool uses_unix_socket(const struct session *session)
+{
+    const char *port = strrchr(session->address, ':');
+    return port != NULL && strcmp(port, ":0") == 0;
+}
+
 const char *cmd_client_listener(const struct core *core, const struct session *session)
 {
+    if (uses_unix_socket(session)) return session->address;
     const bool is_cluster = session->mode == CLIENT_MODE_CLUSTER;
     return peer_client_address(&core->peers->self, is_cluster, session->is_tls);
 }
@@ -37,6 +45,7 @@ static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
     if (tracker != NULL && tracker->is_broken) *at++ = 'R';
     if (tracker != NULL && (tracker->flags & TRACKING_BCAST) != 0) *at++ = 'B';
     if (session->closing) *at++ = 'c';
+    if (uses_unix_socket(session)) *at++ = 'U';
     if (session->is_readonly) *at++ = 'r';
     if (session->no_evict) *at++ = 'e';
     if (session->no_touch) *at++ = 'T';
@@ -77,7 +86,7 @@ void cmd_client_describe(const struct core *core, const struct session *session,
     buf_printf(out,
                "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
                " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d",
-               session->id, session->address, cmd_client_listener(core, session),
+               session->client.id, session->address, cmd_client_listener(core, session),
                has_file ? net->client_file(net->context, session->connection) : -1,
                text_of(session->name), (core->now_ms - session->opened_ms) / 1000,
                (core->now_ms - session->active_ms) / 1000, flags, session_database(session),

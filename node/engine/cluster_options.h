@@ -1,21 +1,111 @@
-/* cluster_options.h - the options of CONFIG SET that are replicated, and so apply to the whole cluster.
+/* cluster_options.h - the parameters of CONFIG SET that apply to the whole cluster. One table lists them all.
  *
- * maxmemory and maxmemory-policy are stored as a budget (node/engine/memory/budget.h). Any other has a global key while
- * it differs from its default: RESERVED_PREFIX "option:" and its name, with the value as text. */
+ * A *committed* option decides what the shards do with data, so it changes only through the log. maxmemory and its
+ * policy are a budget (node/engine/memory/budget.h). hnsw has a global key while it differs from its default:
+ *
+ *   RESERVED_PREFIX "option:" name    the value as text
+ *
+ * A *shared* option overrides the configuration of every node. Frameworks set these unasked, which must work without
+ * a leader, inside MULTI and during an upgrade. Each is therefore a last-writer-wins register, which the nodes send to
+ * each other and the leader of shard 0 stores (node/sharding/global/global_options.h):
+ *
+ *   RESERVED_PREFIX "config:" name    u64 version, then the value as text, or CLUSTER_OPTIONS_DEFAULT
+ *
+ * A version is the Unix time in milliseconds, and above the one that it replaces. Older releases ignore these keys, so
+ * they do not raise the cluster version. */
 #ifndef KV_ENGINE_CLUSTER_OPTIONS_H
 #define KV_ENGINE_CLUSTER_OPTIONS_H
 
+#include "node/engine/memory/budget.h"
 #include "storage/base/bytes.h"
 
-#define CLUSTER_OPTIONS_COUNT 3u
+#define CLUSTER_OPTIONS_COUNT 12u
+#define CLUSTER_OPTIONS_TEXT_SIZE 32u
+#define CLUSTER_OPTIONS_DEFAULT "default" /* Each node follows its own configuration. */
 
-struct eval;
-struct shard;
+struct config;
 
-bool cluster_options_has(struct slice name);
-/* Reads the applied value of the option hnsw. */
+enum cluster_option_kind {
+    CLUSTER_OPTION_SHARED,
+    CLUSTER_OPTION_MAXMEMORY,
+    CLUSTER_OPTION_POLICY,
+    CLUSTER_OPTION_SWITCH, /* Committed, with a key of its own. */
+};
+
+struct cluster_option {
+    const char *name;
+    enum cluster_option_kind kind;
+    const char *node_option; /* The option in struct config that it overrides; NULL: none. */
+    uint64_t unit;           /* Unless 0, it is a number, which times this gives that option. */
+    const char *choices[2];  /* Unless NULL, its default and its only other value. */
+    uint8_t level;           /* The cluster version that a change requires. */
+};
+
+struct cluster_value {
+    uint64_t version; /* 0: never set. */
+    char text[CLUSTER_OPTIONS_TEXT_SIZE];
+};
+
+/* The state of core 0. Arrays are indexed like the table, and a mask has a bit for each row. */
+struct cluster_options {
+    uint32_t unstored; /* The mask of the values that are newer than the applied log. */
+    bool is_resetting; /* Commands wait until initial_budget is applied. */
+    bool is_volatile;  /* Shared options are neither stored nor loaded. */
+    uint64_t batch;    /* The batch in which this leader last stored something. */
+    uint64_t resend_ms;
+    uint64_t catch_up_until_ms; /* A committed option may be changing, so INFO waits for the log. */
+    struct budget initial_budget;
+    struct cluster_value values[CLUSTER_OPTIONS_COUNT];
+    struct cluster_value configured[CLUSTER_OPTIONS_COUNT]; /* By this node's configuration. */
+    struct buf reported; /* For core_report_option(): names and values, each with a zero byte. */
+};
+
+const struct cluster_option *cluster_options_row(uint32_t at);
+/* Returns CLUSTER_OPTIONS_COUNT if there is no such option. */
+uint32_t cluster_options_find(struct slice name);
+/* Returns the index in option.choices, or -1. */
+int cluster_options_choice(const struct cluster_option *option, struct slice value);
+/* Appends the value of an option that overrides no node option, as a client of @database sees it. */
+void cluster_options_get(const struct shard *shard, uint32_t database, uint32_t at,
+                         struct buf *out);
+
 bool cluster_options_is_hnsw_approximate(const struct shard *shard);
-/* Leader: requires WIRE_LEVEL_CHUNKS. */
-void cluster_options_store_hnsw(struct eval *eval, bool is_approximate);
+bool cluster_options_is_client_scope_cluster(const struct cluster_options *options);
+
+/* ---- committed options ---- */
+
+struct cluster_committed {
+    struct budget budget;
+    uint32_t switches; /* The mask of those that differ from their default. */
+};
+
+bool cluster_options_is_committed(struct slice name);
+/* As in Redis, k, m and g without a b are powers of 1000. */
+bool cluster_options_parse_maxmemory(struct slice text, uint64_t *size);
+struct cluster_committed cluster_options_applied(const struct shard *shard);
+/* Changes one of @values. Returns false if @text is invalid. */
+bool cluster_options_parse(uint32_t at, struct slice text, struct cluster_committed *values);
+/* Returns the cluster version that storing @values requires, or 0 if they are the applied ones. */
+uint8_t cluster_options_level(const struct shard *shard, const struct cluster_committed *values);
+/* Leader only. */
+void cluster_options_commit(struct eval *eval, const struct cluster_committed *values);
+
+/* ---- shared options ---- */
+
+/* Returns the node option of row @at, without a version. */
+struct cluster_value cluster_options_read(const struct config *config, uint32_t at);
+/* Sets that node option to the cluster's value, or else to the configured one. */
+void cluster_options_override(const struct cluster_options *options, uint32_t at,
+                              struct config *config);
+bool cluster_options_is_set(const struct cluster_value *value);
+bool cluster_options_is_newer(const struct cluster_value *value, const struct cluster_value *other);
+/* Returns the applied value. */
+struct cluster_value cluster_options_stored(const struct shard *shard, uint32_t at);
+/* Leader only. */
+void cluster_options_store(struct shard *shard, uint32_t at, const struct cluster_value *value);
+/* Appends the sized name and the sized value of each option in @mask. */
+void cluster_options_encode(const struct cluster_options *options, uint32_t mask, struct buf *out);
+/* Adopts the values in @list that are newer, and returns their mask. Skips what is unknown or malformed. */
+uint32_t cluster_options_merge(struct cluster_options *options, struct reader *list);
 
 #endif

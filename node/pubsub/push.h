@@ -63,7 +63,8 @@ struct push {
     struct list monitor; /* In monitors.clients after MONITOR. */
     /* In sessions.holding when the held messages are ready to send, or is_over is set. */
     struct list holding;
-    bool is_over; /* They are too many: the connection is closed. */
+    bool is_over;            /* They are too many: the connection is closed. */
+    uint16_t tracking_peers; /* A bit for the place of each peer that sends it invalidations. */
 };
 
 /* Makes it when the session has none. */

@@ -5,6 +5,8 @@
 #include "node/replication/forwarding/workers.h"
 #include "node/replication/leader.h"
 #include "node/server/util/context.h"
+#include "node/server/util/sharding.h"
+#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
 
 #define PROBE_NAME "\r\nPROBE"
@@ -32,6 +34,45 @@ bool role_is_replica(const struct core *core, const struct session *session)
         return role_master(core, session) != core->peers->self.node_id;
     if (session == NULL || replica_role(core->shard->replica) == REPLICA_LEADER) return false;
     return session->mode == CLIENT_MODE_CLUSTER || session->client.knows_leader;
+}
+
+static uint32_t fewest_followers(const struct core *core)
+{
+    const struct shard_map *map = core->shard->id == 0 ? core->sharding->map : NULL;
+    uint32_t fewest = PEERS_MAX;
+    for (uint32_t shard = 1; map != NULL && shard < SHARDS_MAX; shard++) {
+        const struct shard_entry *entry = &map->shards[shard];
+        uint32_t count = 0;
+        if (entry->state == SHARD_ABSENT) continue;
+        /* Applications remember the number, so a replica that is being moved counts once. */
+        for (uint32_t i = 0; i < entry->replica_count; i++) {
+            count += entry->members[i].state == SHARD_REPLICA_VOTER &&
+                     shard_status_is_up(core, shard, entry->replicas[i]);
+        }
+        if (count <= fewest) fewest = count > 0 ? count - 1 : 0;
+    }
+    return fewest;
+}
+
+uint32_t role_replicas(struct core *core, const struct session *session)
+{
+    if (role_is_replica(core, session) || !leader_in_reach(core)) return 0;
+    uint32_t places = 0;
+    uint32_t left = fewest_followers(core);
+    for (uint32_t i = 0; i < core->peers->count && left > 0; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        if (!peer->is_known || !peer->is_connected || peer->nospace) continue;
+        places |= 1u << i;
+        left--;
+    }
+    return places;
+}
+
+uint64_t role_replica_offset(const struct core *core, uint64_t node)
+{
+    const struct shard *shard = core->shard;
+    return replica_role(shard->replica) == REPLICA_LEADER ? replica_match(shard->replica, node)
+                                                          : store_applied_index(shard->store);
 }
 
 static bool is_glide(const struct session *session)

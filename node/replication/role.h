@@ -17,6 +17,11 @@
 /* Returns the node that a replica names as its master, or 0 if there is none. */
 uint64_t role_master(const struct core *core, const struct session *session);
 bool role_is_replica(const struct core *core, const struct session *session);
+/* Returns the peers that INFO and ROLE list as replicas, with a bit for each place. Applications WAIT for that many, so
+ * every node lists as many as the shard with the fewest live followers has. @session may be NULL. */
+uint32_t role_replicas(struct core *core, const struct session *session);
+/* The log index of such a peer. A follower does not know it, and returns its own. */
+uint64_t role_replica_offset(const struct core *core, uint64_t node);
 
 /* True if the INFO at the head of @session must wait for role_probe(). */
 bool role_needs_probe(struct core *core, const struct session *session);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/commands/server/cmd_config_fixed.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
@@ -414,6 +415,8 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     feeds_tick(core);
     search_cursor_tick(core);
     monitors_tick(core);
+    tracking_remote_tick(core);
+    global_options_load(core);
     stalls_tick(core);
     vitals_tick(core);
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
@@ -450,6 +453,21 @@ static void wake_waiting(struct core *core)
     if (core->blocking->place_count > 0) blocking_turn(core);
     if (core->relay->seen_index != store_applied_index(core->shard->store)) relay_turn(core);
     if (core->pause->until_ms != 0) cmd_pause_turn(core);
+}
+
+/* Executes the requests of clients and other nodes. Returns false if nothing was left for the log. */
+static bool serve(struct core *core)
+{
+    const struct cluster_options *options = core->options;
+    if (core->fanout->is_busy) core_serve_fanout(core);
+    bool has_served = options->unstored != 0 || options->is_resetting;
+    if (has_served) global_options_turn(core);
+
+    if (core->shard->is_sharded) core_sharding_turn(core);
+    wake_waiting(core);
+    if (!options->is_resetting) has_served |= core_serve_clients(core);
+    if (core->shard->is_sharded) has_served |= twopc_serve(core);
+    return has_served;
 }
 
 /* What commands have left for other nodes and for the log. */
@@ -534,10 +552,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core_access_turn(core);
     release_replies(core);
     readindex_turn(core);
-    if (shard->is_sharded) core_sharding_turn(core);
-    wake_waiting(core);
-    bool has_served = core_serve_clients(core);
-    if (shard->is_sharded) has_served |= twopc_serve(core);
+    const bool has_served = serve(core);
     pass_on(core);
     err = advance_again(core, has_served, message);
     if (err != OK) {
@@ -693,7 +708,21 @@ void core_set_room(struct core *core, uint64_t connections)
 
 void core_reload(struct core *core, const struct config *fresh)
 {
-    global_options_apply(core, fresh);
+    global_options_reload(core, fresh);
+}
+
+void core_reset_options(struct core *core, const struct budget *budget)
+{
+    struct cluster_options *options = core->options;
+    CHECK(core->stats.turns_total == 0);
+    options->is_volatile = options->is_resetting = true;
+    options->initial_budget = *budget;
+    if (budget->policy == BUDGET_NOEVICTION) options->initial_budget.policy = BUDGET_DEFAULT;
+}
+
+void core_report_option(struct core *core, const char *name, const char *value)
+{
+    cmd_config_fixed_add(&core->options->reported, name, value);
 }
 
 void core_note_busy(struct core *core, uint64_t us)

@@ -16,6 +16,7 @@
 #include "node/server/util/net.h"
 #include "storage/disk.h"
 
+struct budget;
 struct core;
 struct session;
 struct link;
@@ -142,8 +143,13 @@ bool core_refused(const struct core *core);
 bool core_repairing(const struct core *core);
 /* How many client connections the machine has room for; more than that are refused whatever max-connections says. */
 void core_set_room(struct core *core, uint64_t connections);
-/* The options that may change while the node runs become those of @fresh. */
+/* The options that may change while the node runs become those of @fresh, except as in global_options_reload(). */
 void core_reload(struct core *core, const struct config *fresh);
+/* For a single node, before its first turn: the configuration wins over an earlier run's CONFIG SET, as in Redis.
+ * maxmemory and its policy become those of @budget before the first command runs. */
+void core_reset_options(struct core *core, const struct budget *budget);
+/* CONFIG GET reports a copy of @value for the Redis parameter @name, unless that is an option of FlashKV too. */
+void core_report_option(struct core *core, const char *name, const char *value);
 /* Answers GET @path of the HTTP port: appends the body, names its type, returns the status. The path "*" stands for a
  * client of the Redis protocol, which gets the body alone. The body has only keys that @user, which may be NULL, may
  * see. */

@@ -113,13 +113,21 @@ static NOINLINE void note_worker(struct core *core, struct session *session,
         workers_add(&core->relay->workers, session);
 }
 
+/* False while INFO waits for the leader: for this node's role, or for a maxmemory that another node has just set. */
+static bool may_report(struct core *core, struct session *session)
+{
+    if (role_needs_probe(core, session)) {
+        role_probe(core, session);
+        return false;
+    }
+    return core->now_ms >= core->options->catch_up_until_ms || barrier_login(core, session);
+}
+
 static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
                                            const struct call *call)
 {
-    if (role_needs_probe(shard->core, session) && traits_has(call->command, TRAIT_REPORTS_ROLE)) {
-        role_probe(shard->core, session);
+    if (traits_has(call->command, TRAIT_REPORTS_ROLE) && !may_report(shard->core, session))
         return CORE_LATER;
-    }
     struct eval eval = eval_begin(shard, session, call->command, call->args, call->count);
     call->command->function(&eval);
     if (eval.is_later) return CORE_LATER;

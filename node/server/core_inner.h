@@ -8,6 +8,7 @@
 #include "node/commands/flushes.h"
 #include "node/commands/server/cmd_pause.h"
 #include "node/engine/blocking.h"
+#include "node/engine/cluster_options.h"
 #include "node/engine/kvlock.h"
 #include "node/engine/ranges/query.h"
 #include "node/engine/run/backups.h"
@@ -19,8 +20,10 @@
 #include "node/pubsub/feeds/feed.h"
 #include "node/pubsub/pubsub.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/pubsub/tracking/tracking_remote.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/roster.h"
+#include "node/replication/fanout.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/relay.h"
 #include "node/replication/leader.h"
@@ -88,6 +91,9 @@ struct call;
     MODULE(scripts, scripts)                                                                       \
     MODULE(commandstats, commandstats)                                                             \
     MODULE(latency_monitor, latency_monitor)                                                       \
+    MODULE(cluster_options, options)                                                               \
+    MODULE(fanout, fanout)                                                                         \
+    MODULE(tracking_remote, remote_tracking)                                                       \
     MODULE(cmd_pause, pause)
 
 struct core_state {
@@ -120,6 +126,8 @@ void core_access_close(struct core *core);
 void core_access_turn(struct core *core); /* after entries were applied */
 void core_access_tick(struct core *core);
 void core_access_evict(struct core *core); /* evicts an unauthenticated connection */
+/* core_fanout.c */
+void core_serve_fanout(struct core *core);
 /* core_dispatch.c */
 enum core_result {
     CORE_DONE,  /* Answered or in flight: consume it. */

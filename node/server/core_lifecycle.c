@@ -18,6 +18,7 @@
 #include "node/server/util/sharding.h"
 #include "node/sharding/bus/channel.h"
 #include "node/sharding/control/control.h"
+#include "node/sharding/global/global_options.h"
 #include "node/sharding/router/router.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"
@@ -62,6 +63,8 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     pubsub_init(core->pubsub, config->notify_events);
     reply_holds_init(&core->sessions->reply_holds);
     tracking_init(core->tracking);
+    fanout_init(core->fanout);
+    global_options_init(core);
     vitals_open(core);
     core->doctor = doctor_create();
     core_access_open(core);
@@ -237,6 +240,7 @@ void core_destroy(struct core *core)
     }
     core_sharding_close(core);
     mem_free(core->sessions->table.buckets);
+    mem_free(core->sessions->clients.buckets);
     mem_free(core->proxies->table.buckets);
     while (!list_empty(&core->peering->links)) {
         core_link_free(core, LIST_ITEM(core->peering->links.next, struct core_link, all));
@@ -246,6 +250,8 @@ void core_destroy(struct core *core)
     query_tick(core, true);
     if (core->shard->store != NULL) backups_close(core->backups, core->shard->store);
     tracking_close(core);
+    fanout_close(core->fanout);
+    buf_close(&core->options->reported);
     pubsub_close(core);
     feeds_close(core);
     indexer_close(core);

@@ -232,6 +232,7 @@ static void link_gone(struct core *core, struct core_link *link)
     core_link_free(core, link);
     if (from == 0) return;
     pubsub_peer_lost(core, from);
+    tracking_remote_lost(core, from);
     bus_peer_lost(core, from);
     forward_lost(core, from);
     readindex_lost(core, from);
@@ -333,6 +334,9 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_MONITOR_WANT || frame->type == WIRE_MONITOR_LINES)
         return monitors_receive(core, frame);
     if (frame->type == WIRE_TOUCHES) return touches_receive(core->shard, frame->body);
+    if (frame->type == WIRE_FANOUT || frame->type == WIRE_FANOUT_REPLY)
+        return fanout_receive(core, frame);
+    if (frame->type == WIRE_TRACKING) return tracking_remote_receive(core, frame);
     if (frame->type == WIRE_SLOW) return slowlog_receive(core, frame);
     if (frame->type == WIRE_PUBLISH) return pubsub_receive(core, frame);
     if (frame->type == WIRE_FORWARD_REPLY) return forward_receive(core, frame);

@@ -10,9 +10,11 @@
 #include "node/server/discovery/advertise.h"
 #include "node/server/drain.h"
 #include "node/server/session/buffers.h"
+#include "node/server/session/client_id.h"
 #include "node/server/session/session_route.h"
 #include "node/server/upstream.h"
 #include "node/sharding/bus/channel.h"
+#include "node/sharding/global/global_options.h"
 #include "node/sharding/router/handoff.h"
 #include "storage/base/mem.h"
 
@@ -58,12 +60,14 @@ struct session *core_client_open(struct core *core, void *connection, enum clien
         return refuse(core, connection, line);
     }
     if (core_closing(core)) return refuse(core, connection, "");
+    global_options_load(core); /* A node without clients may not have ticked since its start. */
     if (core->sessions->count - core->sessions->upstream_count >= sessions_max(core))
         core_access_evict(core);
     if (core->sessions->count - core->sessions->upstream_count >= sessions_max(core)) {
         return refuse(core, connection, "-ERR max number of clients reached\r\n");
     }
     struct session *session = add_session(core, SESSION_CLIENT, connection);
+    client_id_register(core, session, client_id_next(core));
     session->mode = (uint8_t)mode;
     (void)snprintf(session->address, sizeof session->address, "%s", address);
     session->is_internal = advertise_is_internal(core, address);

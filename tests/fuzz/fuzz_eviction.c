@@ -1,6 +1,6 @@
 /* fuzz_eviction.c - any bytes as a TOUCHES frame, as the history of a migration, as a report of usage, as stored
  * eviction settings, and as the values of CONFIG SET. */
-#include "node/commands/server/cmd_budget.h"
+#include "node/engine/cluster_options.h"
 #include "node/engine/eval.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_budget.h"
@@ -60,10 +60,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(quota.policy < BUDGET_POLICIES);
     CHECK(quota.size_max <= BUDGET_SIZE_MAX);
 
-    const struct eval eval = eval_begin(shard, fixture_client(&fixture, 0)->session, NULL, NULL, 0);
-    const bool is_size = cmd_budget_check_option(&eval, slice_text("maxmemory"), input) == NULL;
-    const bool is_policy = cmd_budget_check_option(&eval, slice_text("maxmemory-policy"), input) ==
-                           NULL;
+    struct cluster_committed values = {0};
+    const bool is_size = cluster_options_parse(cluster_options_find(slice_text("maxmemory")), input,
+                                               &values);
+    const bool is_policy = cluster_options_parse(
+        cluster_options_find(slice_text("maxmemory-policy")), input, &values);
     if (is_size) CHECK(!is_policy);
     return 0;
 }

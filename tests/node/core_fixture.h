@@ -9,6 +9,8 @@
 #include "node/resp/resp.h"
 #include "node/server/core.h"
 #include "node/server/core_inner.h"
+#include "node/server/session/client_id.h"
+#include "node/server/session/session.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_hash.h"
@@ -186,6 +188,10 @@ static inline struct fixture_client *fixture_client(struct fixture *fixture, int
         client->is_closed = false;
         client->session = core_client_open(fixture->core, client, CLIENT_MODE_STANDALONE,
                                            "127.0.0.1:1");
+        if (client->session == NULL) return client;
+        /* Tests name clients by small numbers. */
+        client_id_unregister(fixture->core, client->session);
+        client_id_register(fixture->core, client->session, client->session->id);
     }
     return client;
 }

@@ -4,11 +4,13 @@
 #include <strings.h>
 
 #include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_budget.h"
+#include "node/commands/server/cmd_config_cluster.h"
+#include "node/commands/server/cmd_config_fixed.h"
+#include "node/engine/cluster_options.h"
 #include "node/engine/eval.h"
-#include "node/engine/memory/budget.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
+#include "node/replication/fanout.h"
 #include "node/server/config/config.h"
 #include "node/server/session/sessions.h"
 #include "node/server/util/context.h"
@@ -22,36 +24,8 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
-#include "node/engine/cluster_options.h"
 
 #define VALUE_SIZE 32u
-
-/* ---- Redis' own names --------------------------------------------------------------------------------------- */
-
-/* Options of Redis that clients and tools ask for, with what is true here. Each may be set to what it is. */
-static const struct {
-    const char *name;
-    const char *value;
-} redis_options[] = {{"appendfsync", "always"},
-                     {"appendonly", "yes"},
-                     {"daemonize", "no"},
-                     {"latency-tracking", "yes"},
-                     {"latency-tracking-info-percentiles", "50 99 99.9"},
-                     {"replica-read-only", "yes"},
-                     {"save", ""},
-                     {"slave-read-only", "yes"}};
-#define REDIS_OPTIONS ((uint32_t)(sizeof redis_options / sizeof redis_options[0]))
-
-/* Options that have another name, or another unit, in Redis. */
-enum alias { ALIAS_MAXCLIENTS, ALIAS_TIMEOUT, ALIAS_COUNT };
-static const struct {
-    const char *name;
-    const char *option;
-    uint64_t unit;
-} aliases[ALIAS_COUNT] = {
-    [ALIAS_MAXCLIENTS] = {"maxclients", "max-connections", 1},
-    [ALIAS_TIMEOUT] = {"timeout", "idle-timeout", 1000},
-};
 
 /* What is no option but bounds clients: shown beside the options, so that errors are no surprise. */
 static const struct {
@@ -101,6 +75,27 @@ static uint32_t get_number(const struct eval *eval, struct buf *pairs, const cha
     return get_text(eval, pairs, name, slice_text(text));
 }
 
+static uint32_t get_fixed(const struct eval *eval, struct buf *pairs)
+{
+    struct buf list = {0};
+    const char *value = NULL;
+    uint64_t at = 0;
+    uint32_t count = 0;
+    cmd_config_fixed_list(eval->core, &list);
+    for (const char *name; (name = cmd_config_fixed_next(&list, &at, &value)) != NULL;)
+        count += get_text(eval, pairs, name, slice_text(value));
+    buf_close(&list);
+    return count;
+}
+
+static bool wants_cluster_option(const struct eval *eval)
+{
+    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+        if (is_wanted(eval, cluster_options_row(at)->name)) return true;
+    }
+    return false;
+}
+
 void cmd_config_get(struct eval *eval)
 {
     const struct core *core = eval->core;
@@ -110,16 +105,16 @@ void cmd_config_get(struct eval *eval)
         if (!eval_pattern_fits(eval, eval->args[i])) return;
     }
     if (!eval_names_fit(eval, 2)) return;
-    for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
-        count += get_text(eval, &pairs, redis_options[i].name, slice_text(redis_options[i].value));
+    if (wants_cluster_option(eval) && !cmd_config_catch_up(eval)) return;
+
+    count += get_fixed(eval, &pairs);
+    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+        struct buf value = {0};
+        if (cluster_options_row(at)->node_option != NULL) continue;
+        cluster_options_get(eval->shard, eval->selected, at, &value);
+        count += get_text(eval, &pairs, cluster_options_row(at)->name, buf_slice(&value));
+        buf_close(&value);
     }
-    const struct budget budget = budget_reported(eval->shard, eval->selected);
-    count += get_number(eval, &pairs, "maxmemory", budget.size_max);
-    count += get_text(eval, &pairs, "maxmemory-policy",
-                      slice_text(budget_policy_name(budget.policy)));
-    count += get_text(
-        eval, &pairs, "hnsw",
-        slice_text(cluster_options_is_hnsw_approximate(eval->shard) ? "approximate" : "exact"));
     count += get_number(eval, &pairs, "maxclients", sessions_max(core));
     count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
     count += get_text(eval, &pairs, CONFIG_PREZERO_ALIAS,
@@ -144,13 +139,10 @@ void cmd_config_get(struct eval *eval)
 struct settings {
     struct config config;
     bool is_set[CONFIG_OPTIONS_MAX];
+    struct buf fixed; /* cmd_config_fixed.h */
+    uint32_t shared_mask;
+    struct cluster_value shared[CLUSTER_OPTIONS_COUNT];
 };
-
-static void refuse(struct eval *eval, struct slice name, const char *why)
-{
-    eval_errorf(eval, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
-                name.size < 64 ? (int)name.size : 64, (const char *)name.data, why);
-}
 
 /* 300s or 5m, which is the same under both names; a plain number is not. */
 static bool is_time(struct slice value)
@@ -160,45 +152,26 @@ static bool is_time(struct slice value)
     return !slice_int64(value, &number) && input_ms(value, &ms) == NULL;
 }
 
-/* An option under Redis' name for it: @name and @value become ours. False: an error was replied. */
-static bool translate(struct eval *eval, struct slice *name, struct slice *value,
-                      char room[VALUE_SIZE])
-{
-    int64_t number = 0;
-    const struct slice given = *name;
-    uint32_t at = 0;
-    while (at < ALIAS_COUNT && !slice_equal_fold(given, aliases[at].name)) at++;
-    if (at == ALIAS_COUNT) return true;
-    if (aliases[at].unit == 1000 && is_time(*value)) {
-        *name = slice_text(aliases[at].option);
-        return true;
-    }
-    if (!slice_int64(*value, &number) || number < 0 || number > INT32_MAX) {
-        refuse(eval, given, "argument must be a number that is not negative");
-        return false;
-    }
-    (void)snprintf(room, VALUE_SIZE, "%" PRIu64, (uint64_t)number * aliases[at].unit);
-    *name = slice_text(aliases[at].option);
-    *value = slice_text(room);
-    return true;
-}
-
 /* What is no option of ours, or none that changes. */
 static void refuse_fixed(struct eval *eval, struct slice name, bool is_limit)
 {
-    refuse(eval, name,
-           is_limit ? "can't set immutable config: it is the same on every node"
-                    : "can't set immutable config: set it in the options of the node, which are "
-                      "read when it starts");
+    cmd_config_reject(
+        eval, name,
+        is_limit ? "can't set immutable config: it is the same on every node"
+                 : "can't set immutable config: set it in the options of the node, which are "
+                   "read when it starts");
 }
 
 /* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
-static bool is_constant(struct eval *eval, struct slice name, struct slice value, bool *ok)
+static bool is_constant(struct eval *eval, const struct buf *fixed, struct slice name,
+                        struct slice value, bool *ok)
 {
-    for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
-        if (!slice_equal_fold(name, redis_options[i].name)) continue;
-        *ok = slice_equal_fold(value, redis_options[i].value);
-        if (!*ok) refuse(eval, name, "can't set immutable config: only this value is supported");
+    const char *only = cmd_config_fixed_find(fixed, name);
+    if (only != NULL) {
+        *ok = slice_equal(value, slice_text(only)) || slice_equal_fold(value, only);
+        if (!*ok)
+            cmd_config_reject(eval, name,
+                              "can't set immutable config: only this value is supported");
         return true;
     }
     for (uint32_t i = 0; i < LIMITS; i++) {
@@ -233,17 +206,55 @@ static bool set_option(struct eval *eval, struct slice name, struct slice value,
         return false;
     }
     if (settings->is_set[at]) {
-        refuse(eval, name, "duplicate parameter");
+        cmd_config_reject(eval, name, "duplicate parameter");
         return false;
     }
     settings->is_set[at] = true;
     if (config_change(&settings->config, at, value, text) != OK) {
         const bool is_events = slice_equal(slice_text(config_option(at)->name),
                                            slice_text("notify-keyspace-events"));
-        refuse(eval, name,
-               is_events ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." : text);
+        cmd_config_reject(
+            eval, name, is_events ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." : text);
         return false;
     }
+    return true;
+}
+
+/* Sets the node option that @option overrides, whose name and unit may differ from those in Redis. */
+static bool set_overridden(struct eval *eval, const struct cluster_option *option,
+                           struct slice name, struct slice value, struct settings *settings)
+{
+    char text[VALUE_SIZE];
+    int64_t number = 0;
+    if (option->unit == 0) return set_option(eval, name, value, settings);
+    if (option->unit != 1000 || !is_time(value)) {
+        if (!slice_int64(value, &number) || number < 0 || number > INT32_MAX)
+            return cmd_config_reject(eval, name, "argument must be a number that is not negative");
+        (void)snprintf(text, sizeof text, "%" PRIu64, (uint64_t)number * option->unit);
+        value = slice_text(text);
+    }
+    return set_option(eval, slice_text(option->node_option), value, settings);
+}
+
+static bool set_shared(struct eval *eval, struct slice name, struct slice value,
+                       struct settings *settings)
+{
+    const uint32_t at = cluster_options_find(name);
+    const struct cluster_option *option = cluster_options_row(at);
+    struct cluster_value *shared = &settings->shared[at];
+    settings->shared_mask |= 1u << at;
+    if (slice_equal_fold(value, CLUSTER_OPTIONS_DEFAULT)) {
+        *shared = (struct cluster_value){.text = CLUSTER_OPTIONS_DEFAULT};
+        return true;
+    }
+    if (option->node_option != NULL) {
+        if (!set_overridden(eval, option, name, value, settings)) return false;
+        *shared = cluster_options_read(&settings->config, at);
+        return true;
+    }
+    const int choice = cluster_options_choice(option, value);
+    if (choice < 0) return cmd_config_reject_value(eval, name, option);
+    (void)snprintf(shared->text, sizeof shared->text, "%s", option->choices[choice]);
     return true;
 }
 
@@ -251,15 +262,11 @@ static bool set_option(struct eval *eval, struct slice name, struct slice value,
 static bool set_one(struct eval *eval, struct slice name, struct slice value,
                     struct settings *settings)
 {
-    char room[VALUE_SIZE];
     bool ok = true;
-    if (cluster_options_has(name)) {
-        const char *error = cmd_budget_check_option(eval, name, value);
-        if (error != NULL) refuse(eval, name, error);
-        return error == NULL;
-    }
-    if (is_constant(eval, name, value, &ok)) return ok;
-    if (!translate(eval, &name, &value, room)) return false;
+    if (cluster_options_is_committed(name)) return cmd_config_check_committed(eval, name, value);
+    if (cluster_options_find(name) < CLUSTER_OPTIONS_COUNT)
+        return set_shared(eval, name, value, settings);
+    if (is_constant(eval, &settings->fixed, name, value, &ok)) return ok;
     if (config_option(config_find(name)) != NULL) return set_option(eval, name, value, settings);
     const char *here = config_foreign(name, false);
     if (here == NULL) here = config_foreign(name, true);
@@ -278,7 +285,7 @@ static bool has_room(struct eval *eval, const struct config *config)
     if (config->max_connections <= core->config->max_connections) return true;
     (void)snprintf(text, sizeof text, "the open file limit allows %" PRIu64 " connections",
                    core->sessions->connection_room);
-    refuse(eval, slice_text("max-connections"), text);
+    cmd_config_reject(eval, slice_text("max-connections"), text);
     return false;
 }
 
@@ -312,17 +319,51 @@ static bool are_different(struct eval *eval)
                 strncasecmp((const char *)eval->args[j].data, (const char *)name.data, name.size) !=
                     0)
                 continue;
-            refuse(eval, name, "duplicate parameter");
+            cmd_config_reject(eval, name, "duplicate parameter");
             return false;
         }
     }
     return true;
 }
 
-/* All of the pairs or none. The change is this node's own and ends with it, except as in cmd_budget.h. */
-void cmd_config_set(struct eval *eval)
+/* Applies all of the pairs on this node, or none. False: an error was replied. */
+static bool set_here(struct eval *eval, struct settings *settings)
 {
     struct core *core = eval->core;
+    char text[CONFIG_MESSAGE_SIZE];
+    if (!are_different(eval)) return false;
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        if (!set_one(eval, eval->args[i], eval->args[i + 1], settings)) return false;
+    }
+    if (!has_room(eval, &settings->config)) return false;
+    if (config_related(&settings->config, text) != OK)
+        return cmd_config_reject(eval, eval->args[2], text);
+
+    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+        if ((settings->shared_mask >> at & 1) == 0) continue;
+        global_options_set(core, at, settings->shared[at].text);
+        cluster_options_override(core->options, at, &settings->config);
+    }
+    global_options_apply(core, &settings->config);
+    log_names(eval);
+    return true;
+}
+
+static bool sets_cluster_option(const struct eval *eval)
+{
+    /* The loop is bounded as in are_different(). */
+    for (uint32_t i = 2; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
+        if (cluster_options_find(eval->args[i]) < CLUSTER_OPTIONS_COUNT) return true;
+    }
+    return false;
+}
+
+void cmd_config_set(struct eval *eval)
+{
+    if (fanout_has_begun(eval)) {
+        cmd_config_replicate(eval);
+        return;
+    }
     if (eval->count % 2 != 0) {
         eval_error(eval, "ERR wrong number of arguments for 'config|set' command");
         return;
@@ -331,22 +372,19 @@ void cmd_config_set(struct eval *eval)
         cmd_acl_set_requirepass(eval, eval->args[3]);
         return;
     }
+    /* A new version must exceed the stored one, whatever the clocks show. */
+    const bool is_for_cluster = sets_cluster_option(eval);
+    if (is_for_cluster && !cmd_config_catch_up(eval)) return;
+
     struct settings *settings = mem_zero(sizeof *settings);
-    char text[CONFIG_MESSAGE_SIZE];
-    bool ok = are_different(eval);
-    settings->config = *core->config;
-    for (uint32_t i = 2; ok && i < eval->count; i += 2) {
-        ok = set_one(eval, eval->args[i], eval->args[i + 1], settings);
-    }
-    ok = ok && has_room(eval, &settings->config);
-    if (ok && config_related(&settings->config, text) != OK) {
-        refuse(eval, eval->args[2], text);
-        ok = false;
-    }
-    if (ok) {
-        global_options_apply(core, &settings->config);
-        log_names(eval);
-        if (!cmd_budget_forward(eval, &core->successor)) eval_ok(eval);
-    }
+    settings->config = *eval->core->config;
+    cmd_config_fixed_list(eval->core, &settings->fixed);
+    const bool is_set = set_here(eval, settings);
+    buf_close(&settings->fixed);
     mem_free(settings);
+    if (is_set && is_for_cluster) {
+        cmd_config_replicate(eval);
+    } else if (is_set) {
+        eval_ok(eval);
+    }
 }

@@ -46,7 +46,7 @@ static void reply_hello(struct eval *eval)
     eval_field(eval, "server", "redis");
     eval_field(eval, "version", KV_REDIS_VERSION);
     eval_field_int(eval, "proto", session->protocol);
-    eval_field_int(eval, "id", session->id);
+    eval_field_int(eval, "id", session->client.id);
     eval_field(eval, "mode", is_cluster ? "cluster" : "standalone");
     resp_put_text(eval->out, "role");
     resp_put_text(eval->out, role_is_replica(core, session) ? "replica" : "master");

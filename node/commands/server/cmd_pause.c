@@ -2,6 +2,7 @@
 
 #include "node/commands/cmd_parts.h"
 #include "node/commands/manual.h"
+#include "node/commands/server/cmd_client_peers.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/within.h"
 #include "node/scripting/cmd_script.h"
@@ -9,10 +10,40 @@
 #include "node/server/util/context.h"
 #include "node/transactions/multi/txn.h"
 
+static void pause_here(struct core *core, uint64_t ms, bool is_all)
+{
+    struct cmd_pause *pause = core->pause;
+    /* Round up: the current millisecond has already begun. */
+    const uint64_t until_ms = core->now_ms + ms + 1;
+    if (until_ms > pause->until_ms) pause->until_ms = until_ms;
+    pause->is_all = pause->is_all || is_all;
+}
+
+static void begin_pause(struct eval *eval, uint64_t ms, bool is_all)
+{
+    struct cmd_pause *pause = eval->core->pause;
+    const struct fanout_reply *others = NULL;
+    if (cmd_client_disrupts_all_nodes(eval)) {
+        uint8_t body[9] = {[8] = is_all};
+        put_u64(body, ms);
+        others = fanout_call(eval, FANOUT_PAUSE, slice_of(body, sizeof body));
+        if (others == NULL) return;
+    }
+    pause_here(eval->core, ms, is_all);
+    pause->session = eval->session->id;
+    pause->command_count = eval->session->command_count;
+    if (others == NULL || cmd_client_all_replied(eval, others)) eval_ok(eval);
+}
+
+void cmd_client_serve_pause(struct core *core, struct reader *body)
+{
+    const uint64_t ms = reader_u64(body);
+    const bool is_all = reader_u8(body) != 0;
+    if (!body->bad && ms <= INT64_MAX) pause_here(core, ms, is_all);
+}
+
 void cmd_client_pause(struct eval *eval)
 {
-    struct core *core = eval->core;
-    struct cmd_pause *pause = core->pause;
     const bool is_all = eval->count == 3 || slice_equal_fold(eval->args[3], "all");
     int64_t ms = 0;
     if (eval->count > 4) {
@@ -24,13 +55,7 @@ void cmd_client_pause(struct eval *eval)
     } else if (ms < 0) {
         eval_error(eval, "ERR timeout is negative");
     } else {
-        /* Round up: the current millisecond has already begun. */
-        const uint64_t until_ms = core->now_ms + (uint64_t)ms + 1;
-        if (until_ms > pause->until_ms) pause->until_ms = until_ms;
-        pause->is_all = pause->is_all || is_all;
-        pause->session = eval->session->id;
-        pause->command_count = eval->session->command_count;
-        eval_ok(eval);
+        begin_pause(eval, (uint64_t)ms, is_all);
     }
 }
 
@@ -48,8 +73,15 @@ static void end_pause(struct core *core)
 
 void cmd_client_unpause(struct eval *eval)
 {
-    end_pause(eval->core);
-    eval_ok(eval);
+    if (!fanout_has_begun(eval)) end_pause(eval->core);
+    if (!cmd_client_sees_one_server(eval) ||
+        fanout_call(eval, FANOUT_UNPAUSE, slice_text("")) != NULL)
+        eval_ok(eval);
+}
+
+void cmd_client_serve_unpause(struct core *core)
+{
+    end_pause(core);
 }
 
 void cmd_pause_turn(struct core *core)
@@ -63,8 +95,9 @@ static bool has_begun(const struct head *head)
 {
     return head->blocked != NULL || head->lock != NULL || head->query != NULL ||
            head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
-           head->acks.is_begun || head->read.ticket != 0 || head->publish.number != 0 ||
-           head->publish.is_delivered || head->publish.next > 0 || head->access.since_ms != 0;
+           head->acks.is_begun || head->acks.fanout != 0 || head->read.ticket != 0 ||
+           head->publish.number != 0 || head->publish.is_delivered || head->publish.next > 0 ||
+           head->access.since_ms != 0;
 }
 
 static bool writes(struct core *core, struct session *session, const struct command *command,

@@ -1,10 +1,13 @@
 /* cmd_tracking.c - CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
 #include "node/commands/cmd_tracking.h"
-
+#include "node/commands/server/cmd_client_peers.h"
 #include "node/commands/within.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/pubsub/tracking/tracking_remote.h"
+#include "node/server/acl/login.h"
+#include "node/server/session/client_id.h"
 #include "node/server/session/sessions.h"
 #include "node/server/util/context.h"
 #include "node/sharding/router/router.h"
@@ -12,9 +15,12 @@
 
 #define SHOWN_SIZE 64u /* The most bytes of a prefix quoted in an error. */
 
+/* The count of a reply to FANOUT_REDIRECT. */
+enum listener { LISTENER_MISSING, LISTENER_FOUND, LISTENER_DENIED };
+
 struct options {
     uint32_t flags;
-    uint64_t redirect;
+    uint64_t redirect, redirect_node;
     struct slice prefixes[TRACKING_PREFIXES_MAX];
     uint32_t prefix_count;
 };
@@ -25,20 +31,72 @@ static bool reject_prefixes(struct eval *eval)
                        TRACKING_PREFIXES_MAX, TRACKING_PREFIX_SIZE_MAX);
 }
 
+/* Prepares @session, which may be NULL, to receive the invalidations of @user. */
+static enum listener prepare_listener(struct core *core, struct session *session, struct slice user,
+                                      bool is_unrestricted)
+{
+    if (session == NULL) return LISTENER_MISSING;
+    /* Unexpected messages could desynchronize another user's connection. */
+    if (!is_unrestricted &&
+        (session->user == NULL || !slice_equal(user, slice_text(login_name(session)))))
+        return LISTENER_DENIED;
+    if (core->shard->is_sharded) {
+        (void)push_of(session); /* Prevents a handoff, during which messages would wait. */
+        router_recall(core);
+    }
+    return LISTENER_FOUND;
+}
+
+void cmd_client_serve_redirect(struct core *core, uint64_t node, struct reader *body,
+                               struct fanout_reply *reply)
+{
+    struct session *session = client_id_find(core, reader_u64(body));
+    const uint64_t epoch = reader_u64(body);
+    const bool is_unrestricted = reader_u8(body) != 0;
+    const struct slice user = reader_sized(body);
+    if (body->bad) return;
+    reply->count = prepare_listener(core, session, user, is_unrestricted);
+    if (reply->count == LISTENER_FOUND) tracking_remote_listen(core, session, node, epoch);
+}
+
+/* The result means nothing if this sets eval.is_later. */
+static enum listener find_listener(struct eval *eval, struct options *options)
+{
+    struct core *core = eval->core;
+    struct session *local = client_id_find(core, options->redirect);
+    const struct slice user = slice_text(login_name(eval->session));
+    if (local != NULL || !fanout_may_wait(eval))
+        return prepare_listener(core, local, user, eval->session->is_unrestricted);
+
+    struct buf body = {0};
+    buf_u64(&body, options->redirect);
+    buf_u64(&body, tracking_remote_epoch(core));
+    buf_u8(&body, eval->session->is_unrestricted);
+    buf_sized(&body, user);
+    const struct fanout_reply *others = fanout_call(eval, FANOUT_REDIRECT, buf_slice(&body));
+    buf_close(&body);
+    if (others == NULL || others->count == 0 || peers_find(core->peers, others->node) == NULL)
+        return LISTENER_MISSING;
+    options->redirect_node = others->node;
+    return others->count == LISTENER_FOUND ? LISTENER_FOUND : LISTENER_DENIED;
+}
+
 static bool read_redirect(struct eval *eval, uint32_t at, struct options *options)
 {
     int64_t id = 0;
     if (options->redirect != 0)
         return eval_error(eval, "ERR A client can only redirect to a single other client");
     if (!eval_int(eval, at, &id)) return false;
-    const struct session *other = sessions_find(eval->core, (uint64_t)id);
-    if (other == NULL)
-        return eval_error(eval, "ERR The client ID you want redirect to does not exist");
-    /* Unexpected messages could desynchronize another user's connection. */
-    if (other->user != eval->session->user && !eval->session->is_unrestricted)
-        return eval_error(eval, "NOPERM invalidations can go only to a connection of this user");
     options->redirect = (uint64_t)id;
-    return true;
+
+    const enum listener listener = find_listener(eval, options);
+    if (eval->is_later) return false;
+    if (listener == LISTENER_FOUND) return true;
+    if (listener == LISTENER_DENIED)
+        return eval_error(eval, "NOPERM invalidations can go only to a connection of this user");
+    const bool may_be_remote = !fanout_may_wait(eval) && peers_others(eval->core->peers) > 0;
+    return eval_errorf(eval, "ERR The client ID you want redirect to does not exist%s",
+                       may_be_remote ? " on this node: send CLIENT TRACKING outside MULTI" : "");
 }
 
 static bool read_options(struct eval *eval, struct options *options)
@@ -142,11 +200,7 @@ static void enable_tracking(struct eval *eval, const struct options *options)
     tracker->flags = options->flags;
     tracker->redirect = options->redirect;
     tracker->is_broken = false;
-    struct session *listener = sessions_find(eval->core, options->redirect);
-    if (listener != NULL && eval->shard->is_sharded) {
-        (void)push_of(listener); /* Prevents a handoff, during which messages would wait. */
-        router_recall(eval->core);
-    }
+    tracking_remote_redirect(eval->core, tracker, options->redirect_node);
     for (uint32_t i = 0; i < options->prefix_count; i++) {
         tracking_add_prefix(eval->core, tracker, options->prefixes[i]);
     }

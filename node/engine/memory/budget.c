@@ -80,6 +80,20 @@ void budget_store(struct eval *eval, uint32_t scope, struct budget budget)
     }
 }
 
+void budget_store_initial(struct shard *shard, struct budget budget)
+{
+    uint8_t name[PREFIX_SIZE + 1] = PREFIX;
+    uint8_t value[BUDGET_VALUE_SIZE] = {(uint8_t)budget.policy};
+    CHECK(budget.size_max <= BUDGET_SIZE_MAX);
+    name[PREFIX_SIZE] = BUDGET_CLUSTER;
+    put_u64(value + 1, budget.size_max);
+    if (budget_equal(budget, (struct budget){0})) {
+        shard_drop_own(shard, slice_of(name, sizeof name));
+    } else {
+        shard_put_own(shard, slice_of(name, sizeof name), slice_of(value, sizeof value));
+    }
+}
+
 enum budget_policy budget_policy_of(const struct budgets *budgets, uint32_t scope)
 {
     enum budget_policy policy = budgets->scopes[scope].policy;

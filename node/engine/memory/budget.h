@@ -3,7 +3,7 @@
  * A scope is a database number as clients name it, or BUDGET_CLUSTER for maxmemory and maxmemory-policy. SWAPDB
  * therefore moves the keys and leaves the settings. A scope that differs from the default has a reserved key:
  *
- *   key     RESERVED_PREFIX "budget:", u8 scope
+ *   key     RESERVED_PREFIX "quota:", u8 scope
  *   value   0 u8 enum budget_policy   1 u64 budget in bytes; 0: none */
 #ifndef KV_ENGINE_MEMORY_BUDGET_H
 #define KV_ENGINE_MEMORY_BUDGET_H
@@ -14,6 +14,14 @@
 #define BUDGET_CLUSTER SPACE_DATABASES
 #define BUDGET_VALUE_SIZE 9u
 #define BUDGET_SIZE_MAX ((uint64_t)INT64_MAX)
+
+#define BUDGET_TOO_OLD_TEXT                                                                        \
+    "budgets and eviction require that all members run a version that supports them: see kvctl "   \
+    "status"
+#define BUDGET_SIZE_TEXT "argument must be a memory value"
+#define BUDGET_POLICY_TEXT                                                                         \
+    "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "      \
+    "volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction"
 
 struct eval;
 struct shard;
@@ -50,6 +58,10 @@ struct budget_usage {
     bool is_used;              /* The database has data or its own settings, or is database 0. */
 };
 
+static inline bool budget_equal(struct budget a, struct budget b)
+{
+    return a.policy == b.policy && a.size_max == b.size_max;
+}
 static inline bool budget_is_lfu(enum budget_policy policy)
 {
     return policy == BUDGET_ALLKEYS_LFU || policy == BUDGET_VOLATILE_LFU;
@@ -65,6 +77,8 @@ struct budget budget_decode(struct slice value);
 bool budget_load(const struct shard *shard, struct budgets *budgets);
 /* Leader: changes the settings of @scope. */
 void budget_store(struct eval *eval, uint32_t scope, struct budget budget);
+/* Likewise for BUDGET_CLUSTER, without a command. @budget differs from the applied one, and no change is in flight. */
+void budget_store_initial(struct shard *shard, struct budget budget);
 
 /* Returns the policy in effect for @scope, which is never BUDGET_DEFAULT. */
 enum budget_policy budget_policy_of(const struct budgets *budgets, uint32_t scope);

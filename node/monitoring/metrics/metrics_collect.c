@@ -40,9 +40,7 @@ static void collect_roles(struct core *core, const struct session *session, bool
     node->redis_role = "master";
     node->master_port = METRIC_UNKNOWN;
     node->replica_offset = METRIC_UNKNOWN;
-    for (uint32_t i = 0; node->is_leader && i < core->peers->count; i++) {
-        node->followers += core->peers->list[i].is_known && core->peers->list[i].is_connected;
-    }
+    node->followers = (uint64_t)__builtin_popcount(role_replicas(core, session));
     if (!role_is_replica(core, session)) return;
     if (leader != NULL) {
         (void)config_parse_address(peer_client_address(&leader->identity, false, is_tls), &master);

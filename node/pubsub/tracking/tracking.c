@@ -4,6 +4,8 @@
 #include "node/engine/slots/ownership.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
+#include "node/pubsub/tracking/tracking_remote.h"
+#include "node/server/session/client_id.h"
 #include "node/server/session/session.h"
 #include "node/server/session/sessions.h"
 #include "node/server/session/user.h"
@@ -150,6 +152,12 @@ static void send_to(struct core *core, struct session *session, struct buf *mess
     buf_close(message);
 }
 
+struct session *tracking_find_listener(const struct core *core, uint64_t client_id)
+{
+    struct session *session = client_id_find(core, client_id);
+    return session != NULL && !session->closing && session->user != NULL ? session : NULL;
+}
+
 /* Returns the session that receives the invalidations of @tracker, or NULL if none can. */
 static struct session *listener_of(struct core *core, struct tracker *tracker)
 {
@@ -157,9 +165,8 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     struct buf message = {0};
     if (own->client.is_routed) return own;
     if (tracker->redirect == 0) return own->protocol == 3 ? own : NULL;
-    struct session *other = sessions_find(core, tracker->redirect);
-    if (other != NULL && !other->closing && other->user != NULL)
-        return other->protocol == 3 || push_subscriptions(other) > 0 ? other : NULL;
+    struct session *other = tracking_find_listener(core, tracker->redirect);
+    if (other != NULL) return other;
     tracker->is_broken = true;
     if (own->protocol != 3) return NULL;
     resp_put_push(&message, 2, own->protocol);
@@ -169,14 +176,14 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     return NULL;
 }
 
-void tracking_send(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count)
+void tracking_deliver(struct core *core, struct session *listener, struct slice keys,
+                      uint64_t count)
 {
     struct buf message = {0};
-    struct session *listener = listener_of(core, tracker);
-    if (listener == NULL) return;
     if (listener->client.is_routed && core->shard->id == 0) core->tracking->is_relaying = true;
     /* A router tells messages from replies by their RESP3 form. */
     const int protocol = listener->client.is_routed ? 3 : listener->protocol;
+    if (protocol != 3 && push_subscriptions(listener) == 0) return;
     if (protocol == 3) {
         resp_put_push(&message, 2, protocol);
         resp_put_text(&message, "invalidate");
@@ -185,14 +192,27 @@ void tracking_send(struct core *core, struct tracker *tracker, struct slice keys
         resp_put_text(&message, "message");
         resp_put_text(&message, TRACKING_CHANNEL);
     }
-    /* Another user may not be allowed to know these names. */
-    if (count == 0 || (!listener->is_unrestricted && listener->user != tracker->session->user)) {
+    if (count == 0) {
         resp_put_null(&message, protocol);
     } else {
         resp_put_array(&message, count);
         buf_append(&message, keys.data, keys.size);
     }
     send_to(core, listener, &message, protocol == 3);
+}
+
+void tracking_send(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count)
+{
+    if (tracker->redirect_node != 0) {
+        core->tracking->left -= MESSAGE_UNITS + (int64_t)(keys.size / WORK_BYTES_PER_TRACKING_UNIT);
+        tracking_remote_send(core, tracker, keys, count);
+        return;
+    }
+    struct session *listener = listener_of(core, tracker);
+    if (listener == NULL) return;
+    /* Another user may not be allowed to know these names. */
+    const bool sees_keys = listener->is_unrestricted || listener->user == tracker->session->user;
+    tracking_deliver(core, listener, keys, sees_keys ? count : 0);
 }
 
 static void invalidate_client_key(struct core *core, struct tracker *tracker, struct slice key)

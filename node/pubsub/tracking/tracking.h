@@ -52,8 +52,9 @@ struct tracker {
     struct session *session; /* NULL: tracking is off. */
     uint64_t serial;
     uint32_t flags;
-    uint64_t redirect; /* Id of the session that receives the invalidations instead; 0: none. */
-    bool is_broken;    /* The redirect target no longer exists. */
+    uint64_t redirect;      /* ID of the client that receives the invalidations instead; 0: none. */
+    uint64_t redirect_node; /* The node of that client (tracking_remote.h); 0: this one. */
+    bool is_broken;         /* The redirect target no longer exists. */
     struct list all;
     struct list busy;     /* In tracking.busy while the tracker may have pending work. */
     struct list prefixes; /* struct tracking_prefix */

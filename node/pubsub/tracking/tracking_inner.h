@@ -35,6 +35,11 @@ void tracking_table_remove(struct tracking *tracking, struct tracking_read *read
 
 /* ---- tracking.c ---- */
 
+/* Returns NULL unless that client of this node is open and authenticated. */
+struct session *tracking_find_listener(const struct core *core, uint64_t client_id);
+/* As tracking_send(), to a given session. Does nothing if the session cannot receive messages. */
+void tracking_deliver(struct core *core, struct session *listener, struct slice keys,
+                      uint64_t count);
 /* @writer is the id of a session that must not be notified; 0: none. */
 void tracking_changed(struct core *core, struct slice key, uint64_t writer);
 void tracking_changed_all(struct core *core);

@@ -5,9 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* WAIT */
+/* WAIT, and other commands that wait for other nodes. */
 struct head_acks {
     bool is_begun;
+    uint32_t fanout;   /* The number of its call (node/replication/fanout.h); 0: none. */
     uint64_t batch;    /* When this batch is applied, so are all earlier writes of the session. */
     uint64_t index;    /* Log index that followers must reach; 0: not known yet. */
     uint64_t until_ms; /* Deadline of the reply. */

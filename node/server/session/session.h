@@ -83,7 +83,7 @@ struct session {
     struct unread unread; /* Output that the client has not read. */
     struct hashtable_node link;
 
-    uint64_t id;
+    uint64_t id;      /* Unique in this core. Clients see client.id instead. */
     void *connection; /* The host's socket, a channel or a participant, by kind. */
     char address[64]; /* Of the client, as text. */
     char *name, *library, *library_version; /* CLIENT SETNAME and SETINFO; NULL: not set. */

@@ -8,6 +8,7 @@
 
 #include "node/server/session/pending.h"
 #include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
 
 struct session_forwarding {
     struct pending_queue queue;
@@ -49,6 +50,8 @@ struct session_client {
     struct handoff
         *handoff; /* It has its client's socket (node/sharding/router/handoff.h); NULL: no. */
     struct session_retained retained;
+    uint64_t id;                /* CLIENT ID (client_id.h); 0 unless it is a SESSION_CLIENT. */
+    struct hashtable_node link; /* In sessions.clients. */
 };
 
 #endif

@@ -36,6 +36,8 @@ struct sessions {
      * (node/pubsub/tracking/tracking.h). */
     uint64_t tracking_count;
     struct reply_holds reply_holds;
+    struct hashtable clients; /* By client ID (client_id.h). */
+    uint64_t client_sequence; /* Of the newest client ID. */
 };
 
 /* The sessions of other nodes that this node serves as the leader (node/replication/forwarding/proxy.h). Arrays are per

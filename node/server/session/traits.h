@@ -187,7 +187,7 @@ enum command_kind {
     COMMAND_KV_TXN,
     COMMAND_KV_ONCE,
     /* The replicated part of the command with its public name: ACL SETUSER and DELUSER
-     * (node/commands/server/cmd_acl.h), or CONFIG SET (node/commands/server/cmd_budget.h). */
+     * (node/commands/server/cmd_acl.h), or CONFIG SET (node/commands/server/cmd_config_cluster.h). */
     COMMAND_ACL_CHANGE,
 };
 

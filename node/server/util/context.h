@@ -67,6 +67,7 @@ struct core {
     struct sessions *sessions;
     struct proxies *proxies;
     struct shard *shard;
+    struct cluster_options *options;
     struct kvlocks *kvlocks;
     struct blocking *blocking;
     struct backups *backups;
@@ -88,10 +89,12 @@ struct core {
     struct skew *skew;
     struct reach *reach;
     struct pings *pings;
+    struct fanout *fanout;
     struct queries *queries;
     struct feeds *feeds;
     struct pubsub *pubsub;
     struct tracking *tracking;
+    struct tracking_remote *remote_tracking;
     struct stages *stages;
     struct vitals *vitals;
     struct history *history;

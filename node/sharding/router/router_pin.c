@@ -102,7 +102,8 @@ static bool changes_users_or_budgets(const struct call *call)
     if (call_has(call, SUBCOMMAND_SETS_OPTIONS)) {
         for (uint32_t at = 2; at < call->count; at += 2) {
             const struct slice name = call->args[at];
-            if (cluster_options_has(name) || slice_equal_fold(name, "requirepass")) return true;
+            if (cluster_options_is_committed(name) || slice_equal_fold(name, "requirepass"))
+                return true;
         }
     }
     return call->command->routing == ROUTING_GLOBAL || call_has(call, SUBCOMMAND_CHANGES_USERS);
