@@ -14,6 +14,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
+import balancer  # noqa: E402
 import harness  # noqa: E402
 import rounds  # noqa: E402
 from sharding import PATIENT, ShardedCluster  # noqa: E402
@@ -63,7 +64,7 @@ class Database:
 
     def setUp(self):
         follower = self.cluster.followers()[0]
-        self.url = f"redis://127.0.0.1:{follower.client_port}"
+        self.url = f"redis://127.0.0.1:{balancer.port(*self.cluster.nodes)}"
         with follower.client(60) as client:
             for index in client.call("FT._LIST"):
                 client.call("FT.DROPINDEX", index)

@@ -6,8 +6,9 @@ A program uses the application and asserts what came of it. It runs in rounds ag
     2  after a change of leader, while leadership goes on moving from node to node
     3  with --long: after the leader was killed
 
-Its environment has ROUND, and two client ports: PORT and OTHER_PORT. A worker lives through all rounds, at OTHER_PORT; it
-is given the two ports the other way round. Programs wait without a limit of their own: their time is bounded here.
+Its environment has ROUND, and two client ports: PORT and OTHER_PORT. Each is a round-robin proxy (balancer.py), so that
+consecutive connections reach different nodes. A worker lives through all rounds, at OTHER_PORT; it is given the two ports
+the other way round. Programs wait without a limit of their own: their time is bounded here.
 
 Clients load a script again when they are told NOSCRIPT, which would hide its loss. So no node may say that after round 1,
 unless the application has `timed_scripts`: some that a timer uses first, in any round.
@@ -26,6 +27,7 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
+import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 from harness import Cluster, wait_until  # noqa: E402
@@ -35,9 +37,10 @@ MOVE_PAUSE_SECONDS = 0.3
 
 
 def environment(node, other, number=0):
+    port, other_port = balancer.port(node, other), balancer.port(other, node)
     # Programs run in their copy under build/, where compiled modules are welcome.
-    return {**os.environ, "PYTHONDONTWRITEBYTECODE": "", "PORT": str(node.client_port), "OTHER_PORT": str(other.client_port),
-            "ROUND": str(number), "RQ_REDIS_URL": f"redis://127.0.0.1:{node.client_port}/3"}
+    return {**os.environ, "PYTHONDONTWRITEBYTECODE": "", "PORT": str(port), "OTHER_PORT": str(other_port),
+            "ROUND": str(number), "RQ_REDIS_URL": f"redis://127.0.0.1:{port}/3"}
 
 
 def cluster_mode(cluster):

@@ -73,7 +73,7 @@ REDISSON_CLUSTER = dataclasses.replace(REDISSON, name="Redisson-Cluster", databa
 
 
 class Deployment:
-    """One library on a cluster, with its workers at one node and its callers at another."""
+    """One library on a cluster, whose workers and callers spread their connections over two nodes."""
 
     def __init__(self, library, cluster, workers_node, callers_node):
         self.library = library
@@ -241,6 +241,7 @@ class Outage(unittest.TestCase):
             deployments = [Deployment(library, cluster, survivor, other) for library in libraries]
             standalone = [deployment for deployment in deployments if not deployment.library.is_cluster]
             for deployment in deployments:
+                deployment.workers_environment.update(rounds.environment(survivor, survivor))  # The other node fails.
                 stack.enter_context(deployment.workers(2 if deployment.library.is_serial else 1))
             for deployment in standalone:
                 wait_until(f"{deployment.library.name} waits for a job",

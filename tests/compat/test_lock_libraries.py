@@ -11,6 +11,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
 sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 
+import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 import rounds  # noqa: E402
@@ -35,7 +36,8 @@ class LockLibraries(unittest.TestCase):
             for library in libraries:
                 for one, other in ((leader, follower), (follower, leader)):
                     with self.subTest(library, first=one.name):
-                        done = subprocess.run([*command, library, str(one.client_port), str(other.client_port)],
+                        ports = balancer.port(one, other), balancer.port(other, one)
+                        done = subprocess.run([*command, library, *map(str, ports)],
                                               cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                                               timeout=60 * harness.SLOW, check=False)
                         self.assertEqual((0, "ok"), (done.returncode, done.stdout.strip()), done.stderr[-3000:])

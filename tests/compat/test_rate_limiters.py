@@ -14,6 +14,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "deploy"))
 
+import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 import tools  # noqa: E402
@@ -29,10 +30,10 @@ def status(port, path):
         return connection.getresponse().status
 
 
-def traefik(program, node, port):
-    """A proxy that answers /limited and /open by itself, and asks nobody but this node."""
+def traefik(program, node, port, redis_port):
+    """A proxy that answers /limited and /open by itself, and connects only to redis_port."""
     seconds = f"{20 * harness.SLOW}s"
-    redis = {"endpoints": [f"127.0.0.1:{node.client_port}"], "db": 14, "readTimeout": seconds, "writeTimeout": seconds}
+    redis = {"endpoints": [f"127.0.0.1:{redis_port}"], "db": 14, "readTimeout": seconds, "writeTimeout": seconds}
     routes = os.path.join(node.directory, "routes.yml")
     with open(routes, "w", encoding="ascii") as file:
         json.dump({"http": {
@@ -69,7 +70,7 @@ class RateLimiters(Application):
         with Cluster() as cluster, contextlib.ExitStack() as stack:
             followers, ports = cluster.followers(), [free_port(), free_port()]
             for node, port in zip(followers, ports):
-                stack.enter_context(traefik(program, node, port))
+                stack.enter_context(traefik(program, node, port, balancer.port(*followers)))
                 wait_until("Traefik has its routes", lambda: status(port, "/open") == 200, 60)
 
             def play(number):

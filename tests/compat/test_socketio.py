@@ -8,6 +8,7 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
+import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 import rounds  # noqa: E402
@@ -21,7 +22,7 @@ class SocketIo(unittest.TestCase):
             self.skipTest("Node.js 20 is needed")
         with Cluster() as cluster:
             cluster.wait_connected()
-            ports = clients.Driver.ports("standalone", [*cluster.followers(), cluster.leader()])
+            ports = ",".join([str(balancer.port(*cluster.nodes))] * 3)
             variables = {**os.environ, "PORTS": ports, **(rounds.cluster_mode(cluster) if is_cluster else {})}
             done = subprocess.run(["node", "servers.js", adapter], cwd=folder, env=variables, stdin=subprocess.DEVNULL,
                                   capture_output=True, text=True, timeout=80 * harness.SLOW, check=False)

@@ -92,6 +92,8 @@ async function main() {
   const [newest] = await redis.xrevrange('bull:jobs:events', '+', '-', 'COUNT', 1);
   const events = new QueueEvents('jobs', { connection, lastEventId: newest?.[0] ?? '0-0' });
   await many(queue, events);
+  // Two consecutive connections reach different nodes, and only one of those has the worker.
+  for (const view of range(2).map(() => new Queue('jobs', { connection }))) assert.equal((await view.getWorkers()).length, 1);
   await flows(events);
   await delaysAndRetries(queue, events);
   await schedules(queue);

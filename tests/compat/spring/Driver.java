@@ -1,5 +1,6 @@
 // Both repositories of Spring Session, in database 6. The indexed one learns of ends by keyspace notifications.
 import java.time.Duration;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
@@ -97,7 +98,12 @@ public class Driver {
         expect(Set.of(session.getId()), indexed.findByPrincipalName("ada").keySet());
         indexed.deleteById(session.getId());
         await(SessionDeletedEvent.class, session);
-        await(SessionExpiredEvent.class, login(indexed, "ada", 1));
+        // Behind the proxy, the listener is on another node than the connection that has enabled the notifications.
+        Set<String> expiring = new HashSet<>();
+        for (int i = 0; i < 10; i++) expiring.add(login(indexed, "ada", 1).getId());
+        while (!expiring.isEmpty()) {
+            if (events.take() instanceof SessionExpiredEvent event) expiring.remove(event.getSessionId());
+        }
         expect(Set.of(), indexed.findByPrincipalName("ada").keySet());
         System.out.println("ok");
         System.exit(0);
