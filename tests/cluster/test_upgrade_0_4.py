@@ -87,6 +87,24 @@ class Unsharded(RollingUpgrade):
             make_leader(cluster, last)
             self.assertEqual([text, 1], run(client, [("GETRANGE", "text", 0, len(text) - 1), ("GETBIT", "text", FAR_BIT)]))
 
+    def test_config_set_succeeds_under_an_old_leader_and_allows_a_downgrade(self):
+        option = b"notify-keyspace-events"
+        with cluster_of(TODAY, TODAY, RELEASE_0_4, **PATIENT) as cluster:
+            first, second, old = cluster.start().nodes
+            make_leader(cluster, old)
+            cluster.wait_connected()
+            first.call("CONFIG", "SET", option, "xE")
+            self.assertEqual([option, b"xE"], second.call("CONFIG", "GET", option))
+            self.assertIn(b"cmd=client|list", first.call("CLIENT", "LIST"))
+            make_leader(cluster, second)
+            second.call("SET", "key", 1, timeout=60)
+            for node in first, second:
+                replace(node, RELEASE_0_4)
+            kvctl(RELEASE_0_4, "--nodes", addresses(cluster.nodes), "export", os.path.join(cluster.directory, "out"))
+            old.call("FLUSHALL", timeout=60)
+            replace(old, TODAY)
+            self.assertEqual([option, b"xE"], old.call("CONFIG", "GET", option))
+
     def test_a_flat_result_prevents_a_downgrade_unless_it_is_postponed(self):
         with cluster_of(TODAY) as cluster:
             node = cluster.start().nodes[0]

@@ -240,3 +240,45 @@ TEST(cmd_config, reading_the_options_again_changes_those_that_are_live)
     EXPECT_TEXT(value_of(&fixture, "heartbeat"), "100");
     fixture_close(&fixture);
 }
+
+TEST(cmd_config, a_node_option_overrides_the_cluster_value_until_a_reload)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    const struct config configured = fixture.config;
+    SAYS("CONFIG SET maxclients 50 client-scope all",
+         FAILED("client-scope") "argument(s) must be one of the following: node, cluster\r\n");
+    EXPECT_TEXT(value_of(&fixture, "maxclients"), "10000");
+    SAYS("CONFIG SET maxclients 50", "+OK\r\n");
+    SAYS("CONFIG SET max-connections 60 timeout 70", "+OK\r\n");
+    fixture_run(&fixture, 200);
+    EXPECT_TEXT(value_of(&fixture, "maxclients"), "60");
+    core_reload(fixture.core, &configured);
+    EXPECT_TEXT(value_of(&fixture, "maxclients"), "50");
+    SAYS("CONFIG SET maxclients DEFAULT", "+OK\r\n");
+    EXPECT_TEXT(value_of(&fixture, "maxclients"), "10000");
+    fixture_close(&fixture);
+}
+
+TEST(cmd_config, a_reset_is_in_force_for_the_first_command)
+{
+    struct fixture fixture;
+    char message[512];
+    int code = 0;
+    fixture_open(&fixture);
+    const struct config configured = fixture.config;
+    for (uint64_t size = 0; size < 2; size++) {
+        SAYS("CONFIG SET maxmemory 5 timeout 70", "+OK\r\n");
+        fixture_stop(&fixture);
+        fixture.config = configured;
+        fixture.core = core_create(&fixture.config, &fixture.disk.disk, &fixture.net, 42);
+        core_reset_options(fixture.core, &(struct budget){.size_max = size});
+        core_report_option(fixture.core, "save", "60 1");
+        EXPECT_EQ(core_start(fixture.core, fixture.now_ms, fixture.wall_ms, message, &code), OK);
+        EXPECT_TEXT(value_of(&fixture, "maxmemory"), size == 0 ? "0" : "1");
+        EXPECT_TEXT(value_of(&fixture, "timeout"), "0");
+        SAYS("CONFIG GET save", "*2\r\n$4\r\nsave\r\n$4\r\n60 1\r\n");
+        EXPECT_TEXT(value_of(&fixture, "port"), "6379");
+    }
+    fixture_close(&fixture);
+}
