@@ -173,6 +173,15 @@ static enum err read_copy(struct disk *disk, disk_file file, uint64_t offset, st
     return keys_size > 0 && keys_size % ROW_SIZE == 0 ? OK : ERR_CORRUPT;
 }
 
+enum err keyring_inspect(struct disk *disk, disk_file file, uint64_t offset, uint64_t *master_id)
+{
+    struct buf copy = {0};
+    const enum err err = read_copy(disk, file, offset, &copy);
+    if (err == OK) *master_id = get_u64(copy.data + 16);
+    buf_close(&copy);
+    return err;
+}
+
 static enum err read_either_copy(struct disk *disk, const char *name, struct buf *copy)
 {
     disk_file file = -1;

@@ -47,6 +47,8 @@ void keyring_add_ephemeral(struct keyring *keyring);
  *   ERR_INVALID  none of @masters opens it        ERR_NOT_FOUND, ERR_CORRUPT, ERR_NEWER, errors of the disk */
 enum err keyring_load(struct keyring *keyring, struct disk *disk, const char *name,
                       const struct master_keys *masters, char *message);
+/* Verifies the copy at @offset of @file, which needs no key. ERR_CORRUPT, ERR_NEWER, errors of the disk. */
+enum err keyring_inspect(struct disk *disk, disk_file file, uint64_t offset, uint64_t *master_id);
 /* Adds a data key, and writes KEYRING_FILE for @master. After an error of the disk, @keyring is unchanged. */
 enum err keyring_rotate(struct keyring *keyring, struct disk *disk,
                         const struct master_key *master);

@@ -1,6 +1,8 @@
 #include "storage/master_key.h"
 
 #include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
@@ -71,6 +73,12 @@ enum err master_key_unreadable(const char *path, const char *reason, char *messa
                        "encryption-key-file takes the name of a file, not the key itself");
     return err_say(ERR_INVALID, message, "encryption-key-file: cannot read %.300s: %s", path,
                    reason);
+}
+
+const char *master_key_id_text(uint64_t id, char text[MASTER_KEY_ID_SIZE])
+{
+    (void)snprintf(text, MASTER_KEY_ID_SIZE, "%016" PRIx64, id);
+    return text;
 }
 
 void master_key_wipe(struct master_keys *keys)

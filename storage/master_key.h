@@ -9,6 +9,7 @@
 #include "storage/base/err.h"
 
 #define MASTER_KEY_SIZE 32u
+#define MASTER_KEY_ID_SIZE 17u /* As text. */
 #define MASTER_KEYS_MAX 16u
 #define MASTER_KEY_FILE_SIZE_MAX 8192u
 
@@ -28,6 +29,8 @@ enum err master_key_parse(struct slice bytes, const char *path, struct master_ke
                           char *message);
 /* Describes a file that cannot be read for @reason, and returns ERR_INVALID. Hides a @path that is itself a key. */
 enum err master_key_unreadable(const char *path, const char *reason, char *message);
+/* Writes @id as users see it, and returns @text. */
+const char *master_key_id_text(uint64_t id, char text[MASTER_KEY_ID_SIZE]);
 void master_key_wipe(struct master_keys *keys);
 
 #endif

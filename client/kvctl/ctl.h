@@ -31,7 +31,8 @@ struct ctl {
     bool is_script; /* not typed on a terminal: complaints name the line */
     struct kv *kv;  /* NULL: not connected yet */
     int kv_database;
-    const char *shard;  /* The id of the shard that connections go to; NULL: the whole cluster. */
+    bool lacks_recipient; /* The backup being written must not get data from an encrypted node. */
+    const char *shard;    /* The id of the shard that connections go to; NULL: the whole cluster. */
     const char *effect; /* what the command has changed, reported if its output is lost; or NULL */
 };
 

@@ -9,6 +9,7 @@
 #include "node/monitoring/finding.h"
 #include "node/monitoring/flush_list.h"
 #include "node/monitoring/undo_status.h"
+#include "storage/master_key.h"
 
 #define CTL_DOCTOR_MEMBERS_MAX (PEERS_MAX + 1u)
 #define CTL_DOCTOR_GIVEN_MAX 64u
@@ -50,7 +51,8 @@ struct ctl_doctor_probe {
     char why[400]; /* why the query failed */
     char name[CTL_DOCTOR_NAME_SIZE], cluster[CTL_DOCTOR_NAME_SIZE], leader[CTL_DOCTOR_NAME_SIZE];
     char role[16], version[32], health[400];
-    char warning[512]; /* the first warning that is not about --insecure */
+    char warning[512];               /* the first warning that is not about --insecure */
+    char key_id[MASTER_KEY_ID_SIZE]; /* Empty: the node is not encrypted. */
     uint64_t term;
     struct ctl_doctor_row rows[CTL_DOCTOR_MEMBERS_MAX];
     uint32_t row_count;

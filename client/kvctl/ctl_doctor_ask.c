@@ -84,6 +84,7 @@ static void read_status(struct ctl_doctor_probe *probe, const struct kv_reply *s
     COPY(probe->role, ctl_field_text(status, "role"));
     COPY(probe->version, ctl_field_text(status, "version"));
     COPY(probe->health, ctl_field_text(status, "health"));
+    COPY(probe->key_id, ctl_field_text(status, "encryption_key_id"));
     probe->term = ctl_field_number(status, "term");
     probe->warning[0] = 0;
     for (size_t i = 0; i < ctl_count_of(warnings, SIZE_MAX) && probe->warning[0] == 0; i++) {

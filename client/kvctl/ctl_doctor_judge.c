@@ -550,6 +550,27 @@ static void diagnose_membership(struct ctl_doctor *doctor, uint32_t voters)
            finding_even_text(voters, text));
 }
 
+static void diagnose_encryption(struct ctl_doctor *doctor)
+{
+    struct buf plain = {0};
+    bool is_any_encrypted = false;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
+        if (answer == NULL) continue;
+        if (answer->key_id[0] != 0) {
+            is_any_encrypted = true;
+        } else {
+            buf_printf(&plain, "%s%s", plain.size > 0 ? ", " : "", answer->name);
+        }
+    }
+    if (is_any_encrypted && plain.size > 0)
+        report(doctor, "partly_encrypted", FINDING_WARNING, "",
+               "Convert them one at a time: see docs/operating/encryption.md.", 0,
+               "Only some members are encrypted at rest. These store plaintext: %.*s.",
+               (int)plain.size, (const char *)plain.data);
+    buf_close(&plain);
+}
+
 bool ctl_doctor_judge(struct ctl_doctor *doctor)
 {
     uint32_t voters = 0;
@@ -577,6 +598,7 @@ bool ctl_doctor_judge(struct ctl_doctor *doctor)
             is_conclusive = false;
     }
     diagnose_membership(doctor, voters);
+    diagnose_encryption(doctor);
     /* The nodes give a new cluster an hour before they log this. */
     if (ctl_doctor_backups(doctor)->is_missing)
         report(doctor, "no_backup", FINDING_NOTE, "", finding_advice_no_backup, 0, "%s",

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "client/kvctl/ctl.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_files.h"
 
 /* ---- lines ----------------------------------------------------------------------------------- */
@@ -143,6 +144,22 @@ static void put_note(struct ctl_dump *dump)
     ctl_dump_end(dump);
 }
 
+static void put_keyring(struct ctl_dump *dump)
+{
+    const uint64_t copy_size = dump->size / 2;
+    for (uint64_t i = 0; i < 2; i++) {
+        uint64_t master_id = 0;
+        const enum err err = keyring_inspect(dump->disk, dump->file, i * copy_size, &master_id);
+        if (err != OK) {
+            ctl_dump_damage(dump, i * copy_size, copy_size, err_name(err));
+            continue;
+        }
+        ctl_dump_begin(dump, 0, i * copy_size, "keyring");
+        ctl_dump_hex(dump, "key_id", master_id);
+        ctl_dump_end(dump);
+    }
+}
+
 struct kind {
     const char *magic; /* 8 bytes; NULL: only the name tells */
     uint64_t at;       /* offset of the magic */
@@ -165,6 +182,7 @@ static const struct kind kinds[] = {
     {"kvShards", 0, "shard-map", ctl_dump_shard_map},
     {"VQUARAN1", 0, "QUARANTINE", ctl_dump_quarantine},
     {"KVBACKUP", 0, ".backup", ctl_dump_backup},
+    {"KVKEYS01", 0, KEYRING_FILE, put_keyring},
     {NULL, 0, "reserve", put_reserve},
     {NULL, 0, "LOCK", put_lock},
     {NULL, 0, "guarded", put_guarded},
@@ -206,12 +224,26 @@ void ctl_dump_file(struct ctl_dump *dump, const char *name)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
+/* Opens dump->path on @files. */
+static enum err open_file(struct ctl_dump *dump, struct ctl_files *files,
+                          const struct master_keys *masters, char *message)
+{
+    const struct disk *disk = &files->disk;
+    enum err err = ctl_encryption_open_file(files, dump->path, masters, message);
+    if (err != OK) return err;
+    err = disk->open(disk->context, dump->path, false, &dump->file);
+    if (err == OK) err = disk->size(disk->context, dump->file, &dump->size);
+    return err == OK ? OK : err_say(err, message, "cannot be read: %s", err_name(err));
+}
+
 enum ctl_exit ctl_dump(struct ctl *ctl, const struct ctl_args *args)
 {
-    enum ctl_exit exit = CTL_DONE;
-    struct ctl_files files;
-    ctl_files_here(&files);
+    struct master_keys masters;
+    enum ctl_exit exit = ctl_encryption_read_keys(ctl, args, &masters);
+    if (exit != CTL_DONE) return exit;
     for (size_t i = 0; i < args->count; i++) {
+        char message[ERR_MESSAGE_SIZE];
+        struct ctl_files files;
         const char *path = args->words[i].data;
         const char *slash = strrchr(path, '/');
         struct ctl_dump dump = {.disk = &files.disk,
@@ -225,17 +257,17 @@ enum ctl_exit ctl_dump(struct ctl *ctl, const struct ctl_args *args)
                                 path);
             continue;
         }
-        enum err err = files.disk.open(files.disk.context, path, false, &dump.file);
-        if (err == OK) err = files.disk.size(files.disk.context, dump.file, &dump.size);
-        if (err != OK) {
-            exit = ctl_complain(ctl, CTL_REFUSED, "file", "%s: cannot be read: %s", path,
-                                err_name(err));
+        ctl_files_here(&files);
+        if (open_file(&dump, &files, &masters, message) != OK) {
+            exit = ctl_complain(ctl, CTL_REFUSED, "file", "%s: %s", path, message);
         } else {
             if (!ctl->json && args->count > 1) (void)printf("%s%s:\n", i > 0 ? "\n" : "", path);
             ctl_dump_file(&dump, slash != NULL ? slash + 1 : path);
             if (dump.bad_count > 0) exit = CTL_REFUSED;
         }
         if (dump.file >= 0) files.disk.close(files.disk.context, dump.file);
+        ctl_files_close(&files);
     }
+    master_key_wipe(&masters);
     return exit;
 }

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -11,8 +12,9 @@
 #include <unistd.h>
 
 #include "node/replication/bootstrap/identity.h"
+#include "storage/encrypted_disk.h"
 
-#define NAME_SIZE 512u
+#define NAME_SIZE PATH_MAX
 #define LOCK_NAME "LOCK"
 
 static int folder_of(void *context)
@@ -144,6 +146,7 @@ static enum err make_temporary(void *context, const char *name, uint64_t size, s
         err = skips_fsync(context) ? ctl_files_write(*file, 0, data) : write_new(*file, data);
     if (err == OK) return OK;
     (void)close(*file);
+    *file = -1;
     (void)unlinkat(folder, temporary, 0);
     return err;
 }
@@ -365,6 +368,8 @@ static enum err look(int folder, bool *is_restoring, bool *is_empty)
         if (strcmp(name, IDENTITY_RESTORING_FILE) == 0) *is_restoring = true;
         const bool counts = strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
                             strcmp(name, LOCK_NAME) != 0 && strcmp(name, "lost+found") != 0 &&
+                            strcmp(name, KEYRING_FILE) != 0 &&
+                            strcmp(name, KEYRING_FILE ".tmp") != 0 &&
                             strncmp(name, IDENTITY_RESTORING_FILE,
                                     strlen(IDENTITY_RESTORING_FILE)) != 0; /* .tmp, too */
         if (counts) *is_empty = false;
@@ -418,8 +423,17 @@ enum err ctl_files_open(struct ctl_files *files, const char *path, bool *is_rest
     return OK;
 }
 
+void ctl_files_make_temporary(struct ctl_files *files)
+{
+    files->skips_fsync = true;
+    keyring_add_ephemeral(&files->keyring);
+    encrypted_disk_wrap(&files->disk, &files->keyring);
+}
+
 void ctl_files_close(struct ctl_files *files)
 {
+    encrypted_disk_unwrap(&files->disk);
+    keyring_close(&files->keyring);
     if (files->lock >= 0) (void)close(files->lock);
     if (files->folder >= 0) (void)close(files->folder);
     files->lock = -1;

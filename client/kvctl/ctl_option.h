@@ -73,6 +73,8 @@ enum ctl_option {
     CTL_ONLY,
     CTL_GROUP,
     CTL_LOAD,
+    CTL_ENCRYPTION_KEY_FILE,
+    CTL_PLAINTEXT,
     CTL_OPTION_COUNT,
 };
 

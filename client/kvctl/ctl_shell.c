@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_help.h"
 
 #ifdef KV_LIBEDIT
@@ -158,7 +159,8 @@ static enum ctl_exit run_terminal(struct ctl *ctl)
 {
     char path[1024];
     bool over = false;
-    const bool remember = history_path(path, sizeof path);
+    /* The history has key names and values, which an encrypted cluster keeps out of all files. */
+    const bool remember = history_path(path, sizeof path) && !ctl_encryption_is_on(ctl);
     completing = ctl;
     (void)rl_initialize();
     rl_attempted_completion_function = complete;

@@ -144,9 +144,9 @@ static const struct ctl_command commands[] = {
 
 #include "client/kvctl/commands_migrate.def"
 #include "client/kvctl/commands_undo.def"
-    {"dump", NULL, "FILE... [--values]",
+    {"dump", NULL, "FILE... [--values] [--encryption-key-file FILE]",
      "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
-     BIT(CTL_VALUES), ctl_dump, true},
+     BIT(CTL_VALUES) | BIT(CTL_ENCRYPTION_KEY_FILE), ctl_dump, true},
     {"help", NULL, "[COMMAND | options | all]",
      "list the commands, or describe one command, the options or everything", 0, 2, 0, help, true},
     {"shell", NULL, "", "start an interactive shell, with history and completion on a terminal", 0,
@@ -238,6 +238,8 @@ static const struct {
     [CTL_ONLY] = {"--only", VALUE_SET, NULL},
     [CTL_GROUP] = {"--group", VALUE_ONE, NULL},
     [CTL_LOAD] = {"--load", VALUE_NONE, NULL},
+    [CTL_ENCRYPTION_KEY_FILE] = {"--encryption-key-file", VALUE_ONE, NULL},
+    [CTL_PLAINTEXT] = {"--plaintext", VALUE_NONE, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)

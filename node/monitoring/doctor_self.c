@@ -13,6 +13,7 @@
 #include "node/server/acl/users.h"
 #include "node/server/config/exposure.h"
 #include "node/server/util/context.h"
+#include "storage/keyring.h"
 #include "storage/store_disk.h"
 
 #define FREE_SEGMENTS 8u /* free space is low below this many segments */
@@ -303,6 +304,18 @@ static void check_tls(struct core *core)
     }
 }
 
+static void check_encryption(struct core *core)
+{
+    const struct keyring *keyring = core->disk->keyring;
+    char id[MASTER_KEY_ID_SIZE];
+    if (keyring == NULL || !keyring->is_update_failing) return;
+    doctor_observe(
+        core, DOCTOR_KEY_UPDATE, FINDING_WARNING, NULL, 0,
+        "Read the event key_update_failed in its log, and fix the cause before you restart it.",
+        "The encryption key file cannot be read or applied. The node needs the key %s to start.",
+        master_key_id_text(keyring->master_id, id));
+}
+
 static void check_listeners(struct core *core)
 {
     static const char label[] = "insecure: ";
@@ -333,6 +346,7 @@ void doctor_check_self(struct core *core)
 {
     check_refusal(core);
     check_tls(core);
+    check_encryption(core);
     if (repair_records_active(core->shard)) {
         core->doctor->damaged_ms = core->now_ms;
         report_repair(core);

@@ -65,7 +65,7 @@ static enum err begin_decryption(struct spool *spool, const char *identity, char
     return err;
 }
 
-static enum err write_chunk(struct spool *spool, int to, char *message)
+static enum err write_chunk(struct spool *spool, struct temporary_file *to, char *message)
 {
     struct slice data = buf_slice(&spool->chunk);
     if (spool->age != NULL) {
@@ -75,7 +75,7 @@ static enum err write_chunk(struct spool *spool, int to, char *message)
         if (err != OK) return err_say(err, message, "%s: %s", spool->name, reason);
         data = buf_slice(&spool->plain);
     }
-    const enum err err = ctl_files_write(to, spool->size, data);
+    const enum err err = temporary_file_append(to, data) ? OK : err_of_errno(errno);
     spool->size += data.size;
     spool->chunk.size = 0;
     if (err == OK) return OK;
@@ -83,14 +83,16 @@ static enum err write_chunk(struct spool *spool, int to, char *message)
                    spool->directory, err_name(err));
 }
 
-static enum err copy(struct spool *spool, const struct ctl *ctl, int *to, char *message)
+static enum err copy(struct spool *spool, const struct ctl *ctl, struct temporary_file **to,
+                     char *message)
 {
     struct ctl_progress progress;
     char size[CTL_SIZE_TEXT];
     /* One chunk is enough for backup_load() to reject another format. */
     if (spool->age == NULL && !backup_has_magic(buf_slice(&spool->chunk))) spool->is_last = true;
-    enum err err = temporary_file(spool->directory, to, message);
-    if (err == OK) err = write_chunk(spool, *to, message);
+    *to = temporary_file_create(spool->directory);
+    if (*to == NULL) return temporary_file_failed(spool->directory, message);
+    enum err err = write_chunk(spool, *to, message);
     ctl_progress_begin(&progress, ctl, "reading");
     while (err == OK && !spool->is_last) {
         err = fill_chunk(spool, message);
@@ -101,9 +103,9 @@ static enum err copy(struct spool *spool, const struct ctl *ctl, int *to, char *
     return err;
 }
 
-/* Gives a seekable @file with the plaintext. */
+/* Sets input->copy, or input->backup.file if the input is seekable plaintext. */
 static enum err open_plaintext(struct spool *spool, const struct ctl *ctl, const char *identity,
-                               int *file, char *message)
+                               struct backup_input *input, char *message)
 {
     struct stat status;
     if (spool->from < 0 || fstat(spool->from, &status) != 0)
@@ -114,22 +116,39 @@ static enum err open_plaintext(struct spool *spool, const struct ctl *ctl, const
     if (err == OK && age_is_encrypted(buf_slice(&spool->chunk)))
         err = begin_decryption(spool, identity, message);
     if (err != OK) return err;
-    if (spool->age != NULL || !S_ISREG(status.st_mode)) return copy(spool, ctl, file, message);
+    if (spool->age != NULL || !S_ISREG(status.st_mode))
+        return copy(spool, ctl, &input->copy, message);
     spool->size = (uint64_t)status.st_size;
-    *file = spool->from;
+    input->backup.file = spool->from;
     spool->from = -1;
     return OK;
+}
+
+static enum err load(struct backup_input *input, uint64_t size, char *message)
+{
+    const char *reason = NULL;
+    uint64_t offset = 0;
+    const enum err err = backup_load(&input->backup, size, &reason, &offset);
+    return err == OK ? OK : backup_input_corrupt(input, err, 0, offset, reason, message);
+}
+
+static enum err load_temporary(struct backup_input *input, struct temporary_file *file,
+                               char *message)
+{
+    input->backup.disk = &file->files.disk;
+    input->backup.file = file->handle;
+    return load(input, file->size, message);
 }
 
 enum err backup_input_open(struct backup_input *input, const struct ctl *ctl,
                            const struct source_options *options, char *message)
 {
     const bool is_stdin = strcmp(options->location, "-") == 0;
-    const char *reason = NULL;
-    uint64_t offset = 0;
+    input->copy = NULL;
     input->name = is_stdin ? "standard input" : options->location;
     ctl_files_here(&input->files);
     backup_init(&input->backup, &input->files.disk, -1);
+    if (options->own_file != NULL) return load_temporary(input, options->own_file, message);
     if (is_stdin && ctl->in_shell)
         return err_say(ERR_INVALID, message, "the shell uses standard input: give a file name");
     struct spool spool = {
@@ -138,23 +157,22 @@ enum err backup_input_open(struct backup_input *input, const struct ctl *ctl,
     };
     if (options->consumed.size > 0)
         buf_append(&spool.chunk, options->consumed.data, options->consumed.size);
-    spool.from = is_stdin                ? dup(STDIN_FILENO)
-                 : options->own_file > 0 ? dup(options->own_file)
-                                         : open(options->location, O_RDONLY | O_CLOEXEC);
-    if (options->own_file > 0) (void)lseek(spool.from, 0, SEEK_SET); /* It is a regular file. */
-    enum err err = open_plaintext(&spool, ctl, options->identity, &input->backup.file, message);
+    spool.from = is_stdin ? dup(STDIN_FILENO) : open(options->location, O_RDONLY | O_CLOEXEC);
+    const enum err err = open_plaintext(&spool, ctl, options->identity, input, message);
     if (spool.from >= 0) (void)close(spool.from);
     if (spool.age != NULL) age_reader_destroy(spool.age);
     buf_close(&spool.chunk);
     buf_close(&spool.plain);
     if (err != OK) return err;
-    err = backup_load(&input->backup, spool.size, &reason, &offset);
-    return err == OK ? OK : backup_input_corrupt(input, err, 0, offset, reason, message);
+    return input->copy != NULL ? load_temporary(input, input->copy, message)
+                               : load(input, spool.size, message);
 }
 
 void backup_input_close(struct backup_input *input)
 {
-    if (input->backup.file >= 0) (void)close(input->backup.file);
+    if (input->backup.disk == &input->files.disk && input->backup.file >= 0)
+        (void)close(input->backup.file);
+    temporary_file_destroy(input->copy);
     backup_close(&input->backup);
     for (uint32_t i = 0; i < SHARDS_MAX; i++) mem_free(input->states[i]);
 }

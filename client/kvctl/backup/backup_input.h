@@ -10,6 +10,7 @@
 struct backup_input {
     const char *name; /* For messages. */
     struct ctl_files files;
+    struct temporary_file *copy; /* NULL: the input is read in place. */
     struct backup backup;
     /* The result of backup_states() by shard id, since it reads all files; NULL: not known yet. */
     struct backup_state *states[SHARDS_MAX];

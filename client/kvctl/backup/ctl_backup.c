@@ -3,6 +3,7 @@
  * Files are verified as they arrive and the trailer comes last, so a failed save never yields a valid backup. */
 #include "client/kvctl/ctl.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -13,6 +14,8 @@
 #include "client/kvctl/backup/save_output.h"
 #include "client/kvctl/backup/source.h"
 #include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/backup/temporary_file.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/backup.h"
@@ -26,6 +29,7 @@ struct save {
     struct fetch_snapshot snapshot;
     struct age_keys recipients;
     struct save_output output;
+    struct temporary_file *temporary; /* Replaces the output, unless NULL. */
     bool has_output_failed;
     struct backup backup;
     struct buf pending;
@@ -39,8 +43,14 @@ struct save {
 
 static enum err flush(struct save *save, bool is_last, char *message)
 {
-    const enum err err = save_output_write(&save->output, buf_slice(&save->pending), is_last,
-                                           message);
+    const struct slice data = buf_slice(&save->pending);
+    enum err err = OK;
+    if (save->temporary == NULL) {
+        err = save_output_write(&save->output, data, is_last, message);
+    } else if (!temporary_file_append(save->temporary, data)) {
+        err = err_say(ERR_IO, message, "a temporary file in TMPDIR: cannot write: %s",
+                      strerror(errno));
+    }
     save->pending.size = 0;
     save->has_output_failed = err != OK;
     return err;
@@ -282,17 +292,14 @@ static void destroy(struct save *save)
     mem_free(save);
 }
 
-enum err ctl_backup_save_temporary(struct ctl *ctl, int *file, char *message)
+enum err ctl_backup_save_temporary(struct ctl *ctl, struct temporary_file **file, char *message)
 {
+    *file = temporary_file_create(temporary_root());
+    if (*file == NULL) return temporary_file_failed(temporary_root(), message);
     struct save *save = mem_zero(sizeof *save);
-    save->output = (struct save_output){.path = "a temporary file in TMPDIR",
-                                        .fd = -1,
-                                        .is_temporary = true,
-                                        .recipients = &save->recipients};
-    enum err err = temporary_file(temporary_root(), &save->output.fd, message);
-    if (err == OK) err = write_backup(ctl, save, "downloading", message);
-    *file = save->output.fd;
     save->output.fd = -1;
+    save->temporary = *file;
+    const enum err err = write_backup(ctl, save, "downloading", message);
     destroy(save);
     return err;
 }
@@ -329,7 +336,9 @@ enum ctl_exit ctl_backup_save(struct ctl *ctl, const struct ctl_args *args)
     save->recipients = recipients;
     save->snapshot.node.wanted = args->options[CTL_NODE].data;
     void (*const handler)(int) = signal(SIGPIPE, SIG_IGN);
+    ctl->lacks_recipient = ctl_encryption_lacks_recipient(args);
     const enum ctl_exit exit = run(ctl, save, path);
+    ctl->lacks_recipient = false;
     (void)signal(SIGPIPE, handler);
     destroy(save);
     return exit;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/archive_stream.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/input.h"
 #include "storage/format/effect.h"
@@ -115,7 +116,9 @@ enum ctl_exit ctl_backup_stream(struct ctl *ctl, const struct ctl_args *args)
                                          .sa_flags = SA_RESTART};
         (void)sigaction(signals[i], &action, &before[i]);
     }
+    ctl->lacks_recipient = ctl_encryption_lacks_recipient(args);
     const enum ctl_exit exit = run(ctl, args, &archive);
+    ctl->lacks_recipient = false;
     for (size_t i = 0; i < SIGNAL_COUNT; i++) (void)sigaction(signals[i], &before[i], NULL);
     archive_close(&archive);
     return exit;

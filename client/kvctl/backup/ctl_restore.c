@@ -11,7 +11,9 @@
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/backup/replay.h"
 #include "client/kvctl/backup/restore_node.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/timestamp.h"
+#include "node/replication/bootstrap/encryption.h"
 #include "storage/base/mem.h"
 #include "storage/intent.h"
 
@@ -234,6 +236,7 @@ static void print_text(const struct restore_node *target, const struct source_se
                  "start it with: kvnode --name %s --data %s",
                  data, identity->name, identity->cluster_id, identity->member_count,
                  identity->member_count == 1 ? "" : "s", target->revision, identity->name, data);
+    if (target->files->disk.keyring != NULL) (void)fputs(" --encryption-key-file FILE", stdout);
     for (uint32_t i = 0; i < identity->member_count; i++) {
         const struct identity_member *member = &identity->members[i];
         if (member->id == identity->node_id) (void)printf(" --peer %s ...\n", member->address);
@@ -276,7 +279,7 @@ static void print_json(const struct restore_node *target, uint64_t saved_ms)
 }
 
 static enum ctl_exit run_restore(struct ctl *ctl, struct source_set *set,
-                                 struct restore_node *target)
+                                 struct restore_node *target, const struct master_keys *masters)
 {
     const char *data = target->config->data;
     char message[ERR_MESSAGE_SIZE] = "";
@@ -288,7 +291,8 @@ static enum ctl_exit run_restore(struct ctl *ctl, struct source_set *set,
         return ctl_complain(ctl, CTL_REFUSED, "exists",
                             "%s is not empty: nothing was changed, choose another directory", data);
     }
-    err = restore_node_run(target, set, message);
+    err = encryption_open(&target->files->disk, &target->files->keyring, masters, message);
+    if (err == OK) err = restore_node_run(target, set, message);
     if (err != OK) {
         return ctl_complain(ctl, err == ERR_INVALID ? CTL_USAGE : CTL_REFUSED, err_name(err), "%s",
                             message);
@@ -309,6 +313,7 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)
     char directory[sizeof config.data];
     struct source_options options;
     struct source_set *set = NULL;
+    struct master_keys masters;
     struct ctl_files files;
     struct restore_node target = {.files = &files,
                                   .config = &config,
@@ -316,12 +321,14 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)
                                   .identity = &identity};
     enum ctl_exit exit = source_parse_options(ctl, args, args->words[0].data, &options);
     if (exit == CTL_DONE) exit = read_config(ctl, args, &config);
+    if (exit == CTL_DONE) exit = ctl_encryption_read_keys(ctl, args, &masters);
     if (exit != CTL_DONE) return exit;
     memcpy(directory, config.data, sizeof directory);
     options.spool_directory = access(directory, F_OK) == 0 ? directory : dirname(directory);
     const enum err err = source_set_open(ctl, &options, &set, message);
+    if (err == OK) exit = run_restore(ctl, set, &target, &masters);
+    master_key_wipe(&masters);
     if (err != OK) return source_failed(ctl, err, message);
-    exit = run_restore(ctl, set, &target);
     ctl_files_close(&files);
     source_set_close(set);
     return exit;

@@ -174,6 +174,11 @@ enum err fetch_node_check_cluster(struct fetch_node *node, const struct kv_reply
     if (!fetch_node_hex_field(reply, "cluster_id", &id))
         return err_say(ERR_INVALID, message, "%s: unexpected reply to KV.BACKUP",
                        fetch_node_name(node));
+    if (node->ctl->lacks_recipient && ctl_field_number(reply, "encrypted") != 0)
+        return err_say(ERR_PERMISSION, message,
+                       "%s is encrypted, and its backup would not be: pass --recipient with an age "
+                       "public key, or --plaintext to store the data unencrypted",
+                       fetch_node_name(node));
     if (node->cluster_id == 0) node->cluster_id = id;
     if (node->cluster_id == id) return OK;
     return err_say(ERR_FOREIGN, message,

@@ -347,7 +347,7 @@ static enum err open_temporary(struct replay *replay, struct config *config, cha
     if (err != OK) return err;
     replay->files = &replay->temporary_files;
     err = ctl_files_open(replay->files, replay->temporary.path, &is_restoring, &is_empty, message);
-    replay->files->skips_fsync = true;
+    if (err == OK) ctl_files_make_temporary(replay->files);
     return err;
 }
 

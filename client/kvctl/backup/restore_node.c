@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/replay.h"
+#include "node/replication/bootstrap/encryption.h"
 #include "node/replication/bootstrap/restore.h"
 #include "node/sharding/map/shard_store.h"
 #include "storage/base/check.h"
@@ -83,6 +84,8 @@ static enum err build_replica(struct restorer *restorer, uint32_t at, char *mess
     (void)snprintf(name, sizeof name, SHARDS_FOLDER "/%u", id);
     (void)snprintf(path, sizeof path, "%s/%s", restorer->node->config->data, name);
     enum err err = ctl_files_open(&files, path, &is_restoring, &is_empty, message);
+    if (err == OK)
+        err = encryption_open_replica(&files.disk, restorer->first->disk->keyring, message);
     if (err == OK)
         err = replay_open_directory(set->ctl, set->sources[at], source_set_point(set, at), &files,
                                     &restorer->config, &replay, message);

@@ -113,8 +113,7 @@ enum err save_output_write(struct save_output *output, struct slice data, bool i
         output->size += (uint64_t)size;
         const bool should_sync = (uint64_t)size == room || (is_last && data.size == 0);
         /* EINVAL: pipes and sockets have nothing to fsync. */
-        if (should_sync && !output->is_temporary && fdatasync(output->fd) != 0 &&
-            (errno != EINVAL || output->has_partial))
+        if (should_sync && fdatasync(output->fd) != 0 && (errno != EINVAL || output->has_partial))
             return fail(output, "cannot write", message);
     }
     return is_last && output->has_partial ? rename_partial(output, message) : OK;

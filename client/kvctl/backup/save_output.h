@@ -14,8 +14,7 @@ struct save_output {
     char partial[PATH_MAX];
     int fd;
     bool is_stdout;
-    bool is_temporary; /* An unlinked file, which needs no fsync. */
-    bool has_partial;  /* False for a stream, and after the rename. */
+    bool has_partial; /* False for a stream, and after the rename. */
     const struct age_keys *recipients;
     struct age_writer *writer;
     struct buf ciphertext;

@@ -4,6 +4,7 @@
 #ifndef KV_KVCTL_BACKUP_SOURCE_H
 #define KV_KVCTL_BACKUP_SOURCE_H
 
+#include "client/kvctl/backup/temporary_file.h"
 #include "client/kvctl/ctl.h"
 #include "node/sharding/map/cut.h"
 #include "storage/manifest.h"
@@ -23,10 +24,10 @@ struct source_options {
     uint64_t shard_revisions[SHARDS_MAX]; /* --rev SHARD:R, by shard id; 0: not given. */
     /* Within an archive: the history to read, or 0 to choose one; and its cluster, if it is a shard other than 0. */
     uint64_t history_id, parent_id;
-    const char *spool_directory; /* For the copy of a piped or encrypted file; NULL: $TMPDIR. */
-    struct slice consumed;       /* What the caller has already read from a pipe. */
-    int own_file; /* Above 0: the file of ctl_backup_save_temporary(), instead of location. */
-    bool is_live; /* The log continues in the running cluster (source_live.h). */
+    const char *spool_directory;     /* For the copy of a piped or encrypted file; NULL: $TMPDIR. */
+    struct slice consumed;           /* What the caller has already read from a pipe. */
+    struct temporary_file *own_file; /* From ctl_backup_save_temporary(); replaces location. */
+    bool is_live;                    /* The log continues in the running cluster (source_live.h). */
 };
 
 /* The first member of each implementation's state. */
@@ -68,7 +69,7 @@ enum err source_cluster_open(struct ctl *ctl, const struct cut_shard *shard, str
                              char *message);
 
 /* ctl_backup.c: gives an unlinked @file in $TMPDIR with a backup of the running cluster. */
-enum err ctl_backup_save_temporary(struct ctl *ctl, int *file, char *message);
+enum err ctl_backup_save_temporary(struct ctl *ctl, struct temporary_file **file, char *message);
 
 /* Parses --at, --rev, --endpoint, --identity and --source-cluster, and reports a usage error. */
 enum ctl_exit source_parse_options(const struct ctl *ctl, const struct ctl_args *args,

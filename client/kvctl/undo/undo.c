@@ -15,7 +15,7 @@
 
 bool undo_check(struct undo *undo, enum err err)
 {
-    const bool is_own = undo->mirror.options.own_file > 0;
+    const bool is_own = undo->mirror.options.own_file != NULL;
     if (err == ERR_NOT_FOUND && !undo->is_planned) {
         ctl_import_fail(
             undo->import, CTL_REFUSED, "not_found", "%s does not suffice: %s%s%s%s",
@@ -263,7 +263,7 @@ static void run(struct ctl_import *import, const struct ctl_args *args, enum und
     buf_close(&undo->batch);
     buf_close(&undo->name);
     mirror_close(&undo->mirror);
-    if (undo->mirror.options.own_file > 0) (void)close(undo->mirror.options.own_file);
+    temporary_file_destroy(undo->mirror.options.own_file);
     mem_free(undo);
 }
 

@@ -49,6 +49,14 @@ static void put_number(struct eval *eval, const char *name, uint64_t number)
     resp_put_int(eval->out, (int64_t)number);
 }
 
+/* Begins a map of @count fields. An encrypted node adds one, so that kvctl does not store plaintext by mistake. */
+static void begin_data_reply(struct eval *eval, uint32_t count)
+{
+    const bool is_encrypted = eval->core->disk->keyring != NULL;
+    resp_put_map(eval->out, is_encrypted ? count + 1 : count, eval->protocol);
+    if (is_encrypted) put_number(eval, "encrypted", 1);
+}
+
 /* The wall clock's offset from the log's time, after the entry @index. */
 static void put_clock_offset(struct eval *eval, uint64_t index)
 {
@@ -60,7 +68,7 @@ static void put_clock_offset(struct eval *eval, uint64_t index)
 static void put_begun(struct eval *eval, const struct running_backup *backup)
 {
     const struct core *core = eval->core;
-    resp_put_map(eval->out, 9, eval->protocol);
+    begin_data_reply(eval, 9);
     put_number(eval, "id", backup->id);
     resp_put_text(eval->out, "node");
     resp_put_text(eval->out, core->identity->name);
@@ -135,7 +143,7 @@ static void put_log(struct eval *eval, uint64_t first, uint64_t last, struct sli
     const struct store *store = eval->shard->store;
     uint64_t hash = 0;
     const bool has_hash = store_hash_at(store, last, &hash);
-    resp_put_map(eval->out, has_hash ? 8 : 7, eval->protocol);
+    begin_data_reply(eval, has_hash ? 8 : 7);
     put_hex(eval, "cluster_id", eval->core->identity->cluster_id);
     resp_put_text(eval->out, "run_id");
     resp_put_text(eval->out, eval->core->run_id);

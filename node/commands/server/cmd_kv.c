@@ -22,6 +22,7 @@
 #include "node/server/util/context.h"
 #include "node/types/collection.h"
 #include "node/types/string_key.h"
+#include "storage/keyring.h"
 
 #define UNSLICED_CHUNKS_MAX 64u /* KV.GET reads a shorter string in one step, like a plain one. */
 
@@ -237,8 +238,10 @@ void cmd_kv_status(struct eval *eval)
 {
     struct status status;
     char client[ADDRESS_SIZE_MAX + 1];
+    char key_id[MASTER_KEY_ID_SIZE];
+    const struct keyring *keyring = eval->core->disk->keyring;
     status_of(eval->core, &status);
-    resp_put_map(eval->out, 17, eval->protocol);
+    resp_put_map(eval->out, keyring != NULL ? 18 : 17, eval->protocol);
     eval_field(eval, "name", status.name);
     eval_field(eval, "id", status.id);
     eval_field(eval, "role", status.role);
@@ -262,6 +265,8 @@ void cmd_kv_status(struct eval *eval)
     for (uint32_t i = 0; i < status.warning_count; i++) {
         resp_put_text(eval->out, status.warnings[i]);
     }
+    if (keyring != NULL)
+        eval_field(eval, "encryption_key_id", master_key_id_text(keyring->master_id, key_id));
 }
 
 void cmd_kv_overview(struct eval *eval)

@@ -10,6 +10,7 @@
 #include "raft/replica.h"
 #include "storage/base/limits.h"
 #include "storage/latency.h"
+#include "storage/master_key.h"
 #include "storage/store_space.h"
 
 struct core;
@@ -127,6 +128,10 @@ struct metrics_node {
     bool is_full, is_full_here, is_index_full, is_disk_hung;
     uint64_t tls_end_ms, peer_tls_end_ms;
     bool is_tls_ending, is_tls_stale, is_insecure, is_open;
+    bool is_encrypted, is_key_update_failing;
+    const char *encryption_key_id;
+    char key_id_text[MASTER_KEY_ID_SIZE];
+    uint64_t data_key_count;
     bool is_backup_missing;
     uint64_t backup_age_ms;
     struct backup_status backups[BACKUP_KINDS];

@@ -1,0 +1,19 @@
+/* ctl_encryption.h - kvctl's options for encryption at rest. After an error, @message says what to do. */
+#ifndef KV_KVCTL_CTL_ENCRYPTION_H
+#define KV_KVCTL_CTL_ENCRYPTION_H
+
+#include "client/kvctl/ctl.h"
+#include "client/kvctl/ctl_files.h"
+
+/* Reads --encryption-key-file or KVCTL_ENCRYPTION_KEY_FILE. Without either, @masters is empty. Prints any error. */
+enum ctl_exit ctl_encryption_read_keys(const struct ctl *ctl, const struct ctl_args *args,
+                                       struct master_keys *masters);
+/* If the file @path is encrypted, wraps the disk of @files with the keyring in the nearest directory above it. */
+enum err ctl_encryption_open_file(struct ctl_files *files, const char *path,
+                                  const struct master_keys *masters, char *message);
+/* True if a backup with these options would be unencrypted, and the user has not asked for that. */
+bool ctl_encryption_lacks_recipient(const struct ctl_args *args);
+/* True if the connected node reports that it is encrypted. */
+bool ctl_encryption_is_on(const struct ctl *ctl);
+
+#endif
