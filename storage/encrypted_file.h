@@ -25,8 +25,7 @@ struct encrypted_file {
 };
 
 /* One of the three read functions of struct disk. */
-typedef enum err encrypted_file_reader(void *context, disk_file file, uint64_t offset, void *data,
-                                       uint64_t size);
+typedef __typeof__(*((struct disk *)0)->read) encrypted_file_reader;
 
 static inline uint64_t encrypted_file_stored_size(uint64_t size)
 {

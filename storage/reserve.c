@@ -4,6 +4,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
+#include "storage/encrypted_file.h"
 
 void reserve_init(struct reserve *reserve, struct disk *disk, const char *folder, uint64_t size)
 {
@@ -135,8 +136,10 @@ bool reserve_release(struct reserve *reserve)
 
 bool reserve_spend(struct reserve *reserve)
 {
-    if (reserve->held <= RESERVE_PIECE || reserve->is_pending) return false;
-    if (!cut(reserve, reserve->held - RESERVE_PIECE)) return false;
+    const uint64_t piece = RESERVE_PIECE +
+                           (reserve->disk->keyring != NULL ? ENCRYPTED_HEADER_SIZE : 0);
+    if (reserve->held <= piece || reserve->is_pending) return false;
+    if (!cut(reserve, reserve->held - piece)) return false;
     reserve_settle(reserve);
     return true;
 }

@@ -150,6 +150,19 @@ static uint32_t count_bits(uint32_t word)
     return count;
 }
 
+/* In an encrypted file, a flipped bit garbles 16 bytes. Both cases need the file id, so no value can imitate them. */
+static bool is_garbled_header(const uint8_t *at, uint32_t file_id)
+{
+    uint8_t header[CHECKED_SIZE];
+    if (get_u32(at) != GROUP_MAGIC) return get_u64(at + 40) == file_id;
+    /* Bytes 32 to 47 follow from the others, because a group is written when all before it are durable. */
+    memcpy(header, at, sizeof header);
+    put_u64(header + 32, get_u64(at + 16) - 1);
+    put_u64(header + 40, file_id);
+    return memcmp(header, at, sizeof header) != 0 &&
+           hash64(header, sizeof header) == get_u64(at + 56);
+}
+
 bool segment_group_resembles(struct slice bytes, uint64_t file_id, uint64_t offset)
 {
     if (bytes.size < GROUP_HEADER_SIZE) return false;
@@ -157,14 +170,7 @@ bool segment_group_resembles(struct slice bytes, uint64_t file_id, uint64_t offs
     const uint32_t different = count_bits(get_u32(at) ^ GROUP_MAGIC) +
                                count_bits(get_u32(at + 12) ^ (uint32_t)offset) +
                                count_bits(get_u32(at + 40) ^ (uint32_t)file_id);
-    if (different <= ROTTEN_BITS_MAX) return true;
-
-    /* In an encrypted file, a flipped bit garbles 16 bytes: either those with the magic and the offset, or those with
-     * the file id and the zero. An intact header from another file or offset has both the magic and the zero. */
-    const bool has_magic = get_u32(at) == GROUP_MAGIC;
-    const bool has_zero = get_u32(at + 44) == 0;
-    if (has_magic) return !has_zero && get_u32(at + 12) == offset;
-    return has_zero && get_u32(at + 40) == (uint32_t)file_id;
+    return different <= ROTTEN_BITS_MAX || is_garbled_header(at, (uint32_t)file_id);
 }
 
 enum err segment_group_verify(struct slice bytes, const struct segment_group *group,

@@ -106,6 +106,7 @@ BANNED_EXCEPTIONS = {
 
 # The asynchronous client runs on the loop of its program, and a joining node sleeps between attempts.
 UV_ALSO = ("client/kv_async_uv.c", "client/kv_async_static.c", "client/join/join_client.c")
+OPENSSL_USERS = ("node/server/host/", "client/", "tests/", "storage/keyring.c", "storage/master_key.c", "storage/sector_cipher.c")
 
 # The base is many small things in few files; everywhere else the file's name is the prefix.
 PREFIXES = {
@@ -288,8 +289,8 @@ class Tidy:
                 header = system.group(1)
                 if header == "uv.h" and folder not in ("node/server/host", "tests") and path not in UV_ALSO and "/examples/" not in path:
                     self.problem(path, number, "include", "<uv.h> only in node/server/host/")
-                if header.startswith("openssl/") and not path.startswith(("node/server/host/", "client/", "tests/")):
-                    self.problem(path, number, "include", "of the server only node/server/host/ uses OpenSSL")
+                if header.startswith("openssl/") and not path.startswith(OPENSSL_USERS):
+                    self.problem(path, number, "include", "of the server only node/server/host/ and encryption at rest use OpenSSL")
                 if (header == "raft.h" or header.startswith("raft/")) and folder not in ("raft", "tests"):
                     self.problem(path, number, "include", "<raft.h> only in raft/")
                 if header == "assert.h":
