@@ -189,6 +189,18 @@ static bool set_word(const struct row *row, uint32_t *field, struct slice text)
     return true;
 }
 
+static bool set_mode(uint32_t *field, struct slice text)
+{
+    uint32_t mode = 0;
+    if (text.size == 0) return false;
+    for (uint64_t i = 0; i < text.size; i++) {
+        if (text.data[i] < '0' || text.data[i] > '7' || mode > 077) return false;
+        mode = mode * 8 + (uint32_t)(text.data[i] - '0');
+    }
+    *field = mode;
+    return true;
+}
+
 static bool set_listener(struct config_address *address, struct slice text, bool optional,
                          struct refusal *refusal)
 {
@@ -274,6 +286,7 @@ static bool set_value(struct config *config, const struct row *row, struct slice
     case KIND_COUNT:
     case KIND_US:
     case KIND_SIZE: return set_number(row, field, text, refusal);
+    case KIND_MODE: return set_mode(field, text);
     case KIND_FLAG:
         if (!input_flag(text, &flag)) return false;
         *(bool *)field = flag;
@@ -347,28 +360,44 @@ static const char *units_of(enum kind kind)
     return kind == KIND_SIZE ? ", in bytes or with a unit, such as 64kb, 1.5mb or 2gb" : "";
 }
 
+static enum err refuse_value(const struct row *row, struct refusal refusal, char *message)
+{
+    char room[65];
+    if (row->kind == KIND_SECRET) refusal.part = slice_text(CONFIG_HIDDEN);
+    return err_say(ERR_INVALID, message, "%s: '%s' is not allowed%s%s; expected %s%s",
+                   row->option.name, shown(refusal.part, room), refusal.why[0] != 0 ? ": " : "",
+                   refusal.why, row->option.values, units_of(row->kind));
+}
+
+enum err config_set_verbatim(struct config *config, struct slice name, struct slice value,
+                             char *message)
+{
+    const uint32_t at = config_find(name);
+    if (at == config_row_count) return refuse_name(name, message);
+    const struct row *row = &config_rows[at];
+    struct refusal refusal = {.part = value, .why = ""};
+    const bool has_zero = value.size > 0 && memchr(value.data, 0, value.size) != NULL;
+    if (has_zero || !set_value(config, row, value, &refusal))
+        return refuse_value(row, refusal, message);
+    if (row->offset == offsetof(struct config, name)) config->has_name = true;
+    return OK;
+}
+
 enum err config_set_slice(struct config *config, struct slice name, struct slice value,
                           char *message)
 {
-    char room[65];
     const struct slice given = value;
     const uint32_t at = config_find(name);
     if (at == config_row_count) return refuse_name(name, message);
     const struct row *row = &config_rows[at];
     const char *wrong = input_value(given, &value);
-    struct refusal refusal = {.part = value, .why = wrong != NULL ? wrong : ""};
-    const bool has_zero = value.size > 0 && memchr(value.data, 0, value.size) != NULL;
-    if (wrong == NULL && !has_zero && set_value(config, row, value, &refusal)) {
-        if (row->kind == KIND_PATH) {
-            config->data_verbatim[0] = 0;
-            (void)copy_text(config->data_verbatim, sizeof config->data_verbatim, given);
-        }
-        return OK;
+    if (wrong != NULL) return refuse_value(row, (struct refusal){value, wrong}, message);
+    const enum err err = config_set_verbatim(config, name, value, message);
+    if (err == OK && row->kind == KIND_PATH) {
+        config->data_verbatim[0] = 0;
+        (void)copy_text(config->data_verbatim, sizeof config->data_verbatim, given);
     }
-    if (row->kind == KIND_SECRET) refusal.part = slice_text(CONFIG_HIDDEN);
-    return err_say(ERR_INVALID, message, "%s: '%s' is not allowed%s%s; expected %s%s",
-                   row->option.name, shown(refusal.part, room), refusal.why[0] != 0 ? ": " : "",
-                   refusal.why, row->option.values, units_of(row->kind));
+    return err;
 }
 
 enum err config_set(struct config *config, const char *option, const char *value, char *message)
@@ -412,6 +441,12 @@ static const struct config_member *find_self(const struct config *config)
         if (strcmp(config->members[i].name, config->name) == 0) return &config->members[i];
     }
     return NULL;
+}
+
+void config_adopt_name(struct config *config, const char *name)
+{
+    if (config->has_name || find_self(config) != NULL) return;
+    (void)snprintf(config->name, sizeof config->name, "%s", name);
 }
 
 /* Fills @advertise from its listener. False: the listener takes every address and none was named. */
@@ -637,6 +672,7 @@ void config_get(const struct config *config, const char *option, struct buf *out
         }
         return;
     case KIND_US: buf_printf(out, "%lld", (long long)*(const uint64_t *)field); return;
+    case KIND_MODE: buf_printf(out, "%o", *(const uint32_t *)field); return;
     case KIND_FLAG: buf_text(out, *(const bool *)field ? "yes" : "no"); return;
     case KIND_WORD: buf_text(out, row->words[*(const uint32_t *)field]); return;
     case KIND_EVENTS: config_events_put(config->notify_events, out); return;

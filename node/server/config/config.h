@@ -16,9 +16,10 @@
 
 #define CONFIG_PREZERO_ALIAS "prewrite" /* The name of the option prezero up to version 0.3. */
 #define CONFIG_PATH_MAX 1024u
+#define CONFIG_SOCKET_PATH_MAX 108u /* The size of sun_path. */
 #define CONFIG_SECRET_MAX 512u
 #define CONFIG_HIDDEN "(hidden)"             /* what is shown of a secret */
-#define CONFIG_OPTIONS_MAX 96u               /* in the table, at the most */
+#define CONFIG_OPTIONS_MAX 112u              /* in the table, at the most */
 #define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* size of every @message below */
 /* The values of two fields that only the simulator changes. */
 #define CONFIG_SLICE_UNITS                                                                         \
@@ -46,6 +47,7 @@ enum config_disk_io { CONFIG_DISK_AUTO, CONFIG_DISK_THREAD, CONFIG_DISK_URING };
 
 struct config {
     char name[NAME_SIZE_MAX + 1];
+    bool has_name;                /* The option was given. */
     char zone[NAME_SIZE_MAX + 1]; /* The failure domain; empty: none. */
     char data[CONFIG_PATH_MAX];
     char data_verbatim[CONFIG_PATH_MAX]; /* as it was given, with quotes and blanks around it */
@@ -54,6 +56,11 @@ struct config {
     struct config_address peer;
     struct config_address http;
     struct config_address tls_client, tls_cluster_client, tls_http; /* default off */
+    char unix_socket[CONFIG_SOCKET_PATH_MAX];                       /* empty: none */
+    uint32_t unix_socket_mode;
+    bool is_redis_server; /* The options come from Redis' directives. */
+    /* If so, the arguments of `bind`, separated by spaces. They replace the hosts of client and tls_client. */
+    char bind[CONFIG_PATH_MAX];
     char advertise_tls_client[ADDRESS_SIZE_MAX + 1];
     char advertise_tls_cluster_client[ADDRESS_SIZE_MAX + 1];
     /* host:port; filled from the listener when not given */
@@ -126,7 +133,7 @@ struct config {
     uint64_t segment_size; /* segment-size, default 32mb */
     /* idle-timeout, 0: never; a client that neither asks nor waits is closed */
     uint64_t idle_timeout_ms;
-    /* handshake-timeout: for a peer's HELLO, and the rest of a begun command */
+    /* handshake-timeout: for TLS, a peer's HELLO, and the rest of a begun command */
     uint64_t handshake_timeout_ms;
     uint64_t slowlog_us; /* UINT64_MAX: none */
     uint64_t slowlog_max;
@@ -159,9 +166,15 @@ void config_defaults(struct config *config, const char *host_name);
 enum err config_set(struct config *config, const char *option, const char *value, char *message);
 enum err config_set_slice(struct config *config, struct slice name, struct slice value,
                           char *message);
+/* The same for a value that is already unquoted: its quotes and spaces are part of it. */
+enum err config_set_verbatim(struct config *config, struct slice name, struct slice value,
+                             char *message);
 /* The lines of a file, in UTF-8 or UTF-16: `name = value`; '#' or ';' at the start of a line or behind a space begins a
  * comment. An option that occurs twice is refused. ERR_INVALID: @message names the line; earlier lines are taken. */
 enum err config_set_file(struct config *config, struct slice text, char *message);
+/* Takes @name, which the data directory has, unless the options name this node: directly, or by listing its host name in
+ * `cluster`. */
+void config_adopt_name(struct config *config, const char *name);
 /* Relations between options; fills what was left open (advertised addresses). Call once, last. */
 enum err config_finish(struct config *config, char *message);
 
@@ -229,5 +242,7 @@ void config_events_put(uint32_t events, struct buf *out);
 const char *config_parse_member(struct slice text, struct config_member *member);
 /* "host:port", "[v6]:port", ":port" (all addresses: host becomes "::"); the port may be 0 to 65535. */
 bool config_parse_address(const char *text, struct config_address *address);
+/* Sets the host of @address from an argument of `bind`, such as "*" or "-::1". Returns whether it is optional. */
+bool config_parse_bind(struct slice text, struct config_address *address);
 
 #endif

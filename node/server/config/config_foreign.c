@@ -8,7 +8,7 @@ static const struct {
 } foreign[] = {
     {"it is part of client = host:port", "port bind"},
     {"not supported: the kernel chooses", "bind-source-addr"},
-    {"not supported; clients connect to the address that client names", "unixsocket*"},
+    {"not supported: put unixsocket in a setgid directory of that group", "unixsocketgroup"},
     {"use tls-client = host:port; without it client itself uses TLS", "tls-port"},
     {"use tls-cert-file", "cert-file"},
     {"use tls-key-file", "key-file"},

@@ -23,6 +23,7 @@ enum kind {
     KIND_COUNT,
     KIND_US, /* microseconds; -1 means never and is stored as UINT64_MAX */
     KIND_SIZE,
+    KIND_MODE, /* file permissions, in octal */
     KIND_FLAG,
     KIND_WORD, /* an enum whose values are indexes into words */
     KIND_EVENTS,

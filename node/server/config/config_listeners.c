@@ -1,4 +1,6 @@
 /* config_listeners.c - the listeners of a node, and which of them use TLS. */
+#include <stdio.h>
+
 #include "node/server/config/config_inner.h"
 
 static const struct {
@@ -51,6 +53,17 @@ enum config_listener config_listener_for(const struct config *config, bool is_cl
 {
     const enum config_listener ordinary = is_cluster ? CONFIG_CLUSTER : CONFIG_CLIENT;
     return is_tls && is_on(config, listeners[ordinary].tls) ? listeners[ordinary].tls : ordinary;
+}
+
+bool config_parse_bind(struct slice text, struct config_address *address)
+{
+    const bool is_optional = slice_has_prefix(text, slice_text("-"));
+    if (is_optional) text = slice_of(text.data + 1, text.size - 1);
+    if (slice_equal(text, slice_text("*"))) text = slice_text("0.0.0.0");
+    if (slice_equal(text, slice_text("::*"))) text = slice_text("::");
+    (void)snprintf(address->host, sizeof address->host - sizeof "[]:65535", "%.*s", (int)text.size,
+                   (const char *)text.data);
+    return is_optional;
 }
 
 enum err config_tls_related(const struct config *config, char *message)

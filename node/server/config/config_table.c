@@ -19,8 +19,8 @@
 #define LIVE(...) ROW(__VA_ARGS__, .option.is_live = true)
 
 const struct row config_rows[] = {
-    ROW(name, KIND_NAME, "name", "host name", "this node's name, unique in the cluster",
-        NAME_VALUES),
+    ROW(name, KIND_NAME, "name", "as in the data directory, or the host name",
+        "this node's name, unique in the cluster", NAME_VALUES),
     ROW(zone, KIND_LABEL, "zone", "none",
         "failure domain; a shard's replicas are placed in different zones", NAME_VALUES),
     ROW(data, KIND_PATH, "data", "./data", "data directory, locked while in use",
@@ -29,6 +29,10 @@ const struct row config_rows[] = {
              "master key for encryption at rest, as `openssl rand -hex 32` writes it"),
     ROW(client, KIND_LISTENER, "client", "127.0.0.1:6379",
         "listener for standalone clients: any node accepts any command", ADDRESS_VALUES " or off"),
+    ROW(unix_socket, KIND_FILE, "unixsocket", "none",
+        "Unix socket for standalone clients, without TLS", "a path of at most 107 bytes, or none"),
+    ROW(unix_socket_mode, KIND_MODE, "unixsocketperm", "700", "permissions of unixsocket",
+        "0 to 777, in octal"),
     ROW(cluster_client, KIND_LISTENER, "cluster-client", "off",
         "listener for Redis Cluster clients: followers reply MOVED", ADDRESS_VALUES " or off"),
     ROW(peer, KIND_LISTENER, "peer", "127.0.0.1:7379", "listener for the other nodes",
@@ -245,8 +249,8 @@ const struct row config_rows[] = {
          "milliseconds after which an idle client is disconnected; 0: never", "0 to 86400000",
          .max = 86400000),
     LIVE(handshake_timeout_ms, KIND_MS, "handshake-timeout", "10000",
-         "milliseconds allowed for a peer handshake, for a client to authenticate, and for the "
-         "rest of a partly received command",
+         "milliseconds allowed for a TLS or peer handshake, for a client to authenticate, and for "
+         "the rest of a partly received command",
          "100 to 600000", .min = 100, .max = 600000),
     LIVE(
         tracking_keys_max, KIND_COUNT, "tracking-table-max-keys", "1000000",

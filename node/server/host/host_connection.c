@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "node/server/host/host_tsan.h"
@@ -179,6 +180,17 @@ void host_connection_fail(struct host_connection *connection)
 
 /* ---- admission ------------------------------------------------------------------------------------------ */
 
+static void name_client(const struct host_connection *connection, char *address)
+{
+    if (connection->port_kind == HOST_PORT_UNIX) {
+        /* The suffix must fit into session.address. */
+        (void)snprintf(address, HOST_SOCKET_NAME_SIZE, "%.61s:0",
+                       connection->net->config->unix_socket);
+    } else {
+        host_socket_name(&connection->socket, address);
+    }
+}
+
 /* Passes the connection to the core, which may reject it. */
 static void admit(struct host_connection *connection)
 {
@@ -192,7 +204,7 @@ static void admit(struct host_connection *connection)
         char address[HOST_SOCKET_NAME_SIZE];
         const bool is_cluster = connection->port_kind == HOST_PORT_CLUSTER ||
                                 connection->port_kind == HOST_PORT_TLS_CLUSTER;
-        host_socket_name(&connection->socket, address);
+        name_client(connection, address);
         connection->session = core_client_open(
             core, connection, is_cluster ? CLIENT_MODE_CLUSTER : CLIENT_MODE_STANDALONE, address);
     }

@@ -114,6 +114,7 @@ struct attempt {
     int files[HOST_LISTEN_ADDRESSES];
     uint32_t count;
     bool is_loopback;      /* all of these are for this machine alone */
+    bool is_v6_only;       /* "::" does not include the addresses of IPv4 */
     uint16_t port;         /* the one that was asked for, or chosen */
     int code;              /* errno of what stopped it; 0: nothing */
     int name_code;         /* why the name is not known, as of getaddrinfo() */
@@ -151,15 +152,14 @@ static uint16_t port_of(int file)
 }
 
 /* A listening socket, or minus errno. */
-static int listen_on(const struct sockaddr *address, socklen_t size)
+static int listen_on(const struct sockaddr *address, socklen_t size, bool is_v6_only)
 {
     const int one = 1;
-    const int zero = 0;
     const int file = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (file < 0) return -errno;
     (void)setsockopt(file, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
-    if (address->sa_family == AF_INET6) { /* "All addresses" are those of IPv4 too. */
-        (void)setsockopt(file, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof zero);
+    if (address->sa_family == AF_INET6) {
+        (void)setsockopt(file, IPPROTO_IPV6, IPV6_V6ONLY, &(int){is_v6_only}, sizeof(int));
     }
     if (bind(file, address, size) == 0 && listen(file, BACKLOG) == 0) return file;
     const int code = errno;
@@ -185,7 +185,7 @@ static void add_address(struct attempt *attempt, const struct addrinfo *found)
     if (attempt->count == HOST_LISTEN_ADDRESSES || found->ai_addrlen > sizeof address) return;
     memcpy(&address, found->ai_addr, found->ai_addrlen);
     set_port(&address, attempt->port);
-    const int file = listen_on(&address.any, found->ai_addrlen);
+    const int file = listen_on(&address.any, found->ai_addrlen, attempt->is_v6_only);
     if (file >= 0) {
         attempt->is_loopback = is_loopback(&address) &&
                                (attempt->count == 0 || attempt->is_loopback);
@@ -244,7 +244,7 @@ static void try_found(struct attempt *attempt, const struct addrinfo *found)
     const struct addrinfo all = {
         .ai_family = AF_INET, .ai_addr = (struct sockaddr *)&any, .ai_addrlen = sizeof any};
     try_all(attempt, found);
-    if (attempt->count > 0 || attempt->code != 0) return;
+    if (attempt->count > 0 || attempt->code != 0 || attempt->is_v6_only) return;
     /* A machine without IPv6 has no "all addresses" of that kind. */
     if (strcmp(attempt->address->host, "::") == 0) try_all(attempt, &all);
 }
@@ -260,6 +260,18 @@ static void wait_for_port(struct attempt *attempt, const struct addrinfo *found)
         uv_sleep(WAIT_STEP_MS);
         try_found(attempt, found);
     }
+}
+
+static void try_name(struct attempt *attempt, int family)
+{
+    const struct addrinfo hints = {
+        .ai_family = family, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
+    struct addrinfo *found = NULL;
+    attempt->name_code = getaddrinfo(attempt->address->host, NULL, &hints, &found);
+    if (attempt->name_code != 0) return;
+    try_found(attempt, found);
+    wait_for_port(attempt, found);
+    freeaddrinfo(found);
 }
 
 /* "10.0.0.300" is neither an address nor a name that could become known. */
@@ -302,9 +314,14 @@ static enum err explain(const struct attempt *attempt, char *message)
 
 static void adopt(struct host_listener *listener, uv_loop_t *loop, const struct attempt *attempt)
 {
-    listener->socket_count = attempt->count;
+    if (!listener->is_open) {
+        listener->socket_count = 0;
+        listener->is_loopback = true;
+        listener->spare = -1;
+    }
+    CHECK(listener->socket_count + attempt->count <= HOST_LISTEN_ADDRESSES);
     for (uint32_t i = 0; i < attempt->count; i++) {
-        struct host_listen_socket *socket = &listener->sockets[i];
+        struct host_listen_socket *socket = &listener->sockets[listener->socket_count++];
         socket->file = attempt->files[i];
         socket->listener = listener;
         socket->is_waiting = true; /* until the first host_listener_turn() */
@@ -314,28 +331,19 @@ static void adopt(struct host_listener *listener, uv_loop_t *loop, const struct 
     }
     listener->is_open = true;
     listener->is_due = true;
-    listener->is_loopback = attempt->is_loopback;
+    listener->is_loopback &= attempt->is_loopback;
     listener->budget = 0;
     listener->accepted = -1;
-    listener->spare = -1;
     take_spare(listener);
 }
 
 enum err host_listener_open(struct host_listener *listener, uv_loop_t *loop, const char *option,
                             struct config_address *address, char *message)
 {
-    const struct addrinfo hints = {
-        .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
-    struct addrinfo *found = NULL;
     struct attempt attempt = {.option = option, .address = address};
     CHECK(listener->accept != NULL);
     if (address->host[0] == 0 || listener->is_open) return OK;
-    attempt.name_code = getaddrinfo(address->host, NULL, &hints, &found);
-    if (attempt.name_code == 0) {
-        try_found(&attempt, found);
-        wait_for_port(&attempt, found);
-        freeaddrinfo(found);
-    }
+    try_name(&attempt, AF_UNSPEC);
     if (attempt.count == 0) return explain(&attempt, message);
     if (attempt.missing[0] != 0) {
         host_log_printf(
@@ -346,6 +354,48 @@ enum err host_listener_open(struct host_listener *listener, uv_loop_t *loop, con
     adopt(listener, loop, &attempt);
     address->port = attempt.port;
     return OK;
+}
+
+static enum err bind_one(struct host_listener *listener, uv_loop_t *loop,
+                         const struct config_address *address, bool is_optional, char *message)
+{
+    struct attempt attempt = {.option = "bind", .address = address, .is_v6_only = true};
+    try_name(&attempt, strchr(address->host, ':') != NULL ? AF_INET6 : AF_INET);
+    if (attempt.code != 0) {
+        /* Fixtures look for the text of errno. */
+        return err_say(ERR_INVALID, message, "bind: %s: %s; choose another port", attempt.where,
+                       strerror(attempt.code));
+    }
+    if (listener->socket_count + attempt.count > HOST_LISTEN_ADDRESSES) {
+        give_up(&attempt);
+        return err_say(ERR_INVALID, message, "bind: more than %u addresses", HOST_LISTEN_ADDRESSES);
+    }
+    if (attempt.count > 0) adopt(listener, loop, &attempt);
+    if (attempt.count > 0 || is_optional) return OK;
+    return err_say(ERR_INVALID, message,
+                   "bind: '%s' is not an address of this machine; the prefix - makes it optional",
+                   address->host);
+}
+
+enum err host_listener_bind(struct host_listener *listener, uv_loop_t *loop, const char *addresses,
+                            uint16_t port, char *message)
+{
+    if (listener->is_open) return OK;
+    for (const char *at = addresses; *at != 0; at += strspn(at, " ")) {
+        struct config_address address = {.port = port};
+        const size_t size = strcspn(at, " ");
+        const bool is_optional = config_parse_bind(slice_of(at, size), &address);
+        const enum err err = bind_one(listener, loop, &address, is_optional, message);
+        if (err != OK) return err;
+        at += size;
+    }
+    if (listener->is_open) return OK;
+    return err_say(ERR_INVALID, message, "bind: this machine has none of the addresses");
+}
+
+void host_listener_adopt(struct host_listener *listener, uv_loop_t *loop, int file)
+{
+    adopt(listener, loop, &(struct attempt){.files = {file}, .count = 1, .is_loopback = true});
 }
 
 void host_listener_close(struct host_listener *listener)

@@ -18,8 +18,8 @@
 
 #include "node/server/config/config.h"
 
-#define HOST_ACCEPT_MAX 64u      /* connections of one listener in one turn */
-#define HOST_LISTEN_ADDRESSES 8u /* of one name; what it has beyond that is left out */
+#define HOST_ACCEPT_MAX 64u       /* connections of one listener in one turn */
+#define HOST_LISTEN_ADDRESSES 16u /* of one name; what it has beyond that is left out */
 
 struct host_listener;
 
@@ -56,6 +56,12 @@ struct host_listener {
  *   ERR_IN_USE ERR_PERMISSION ERR_INVALID (it can be no address) ERR_IO */
 enum err host_listener_open(struct host_listener *listener, uv_loop_t *loop, const char *option,
                             struct config_address *address, char *message);
+/* The same for @port on the addresses of Redis' directive `bind`, which are separated by spaces. A missing address is
+ * skipped if it has the prefix '-'. Otherwise it is an error, and never ERR_AGAIN. */
+enum err host_listener_bind(struct host_listener *listener, uv_loop_t *loop, const char *addresses,
+                            uint16_t port, char *message);
+/* Takes @file, a listening socket that only this machine can reach. */
+void host_listener_adopt(struct host_listener *listener, uv_loop_t *loop, int file);
 void host_listener_turn(struct host_listener *listener);
 /* Within accept(): gives the waiting connection to @tcp, which is initialised. Gives libuv's error, or 0. */
 int host_listener_take(struct host_listener *listener, uv_tcp_t *tcp);

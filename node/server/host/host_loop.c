@@ -55,6 +55,13 @@ static int fail_start(int code, const char *message)
 
 /* ---- the turn ------------------------------------------------------------------------------------------- */
 
+static const char *client_option(const struct config *config)
+{
+    if (config->client.host[0] != 0) return "client";
+    return config->tls_client.host[0] == 0 && config->unix_socket[0] != 0 ? "unixsocket"
+                                                                          : "tls-client";
+}
+
 static void say_ready(struct host *host)
 {
     char reason[64];
@@ -62,8 +69,7 @@ static void say_ready(struct host *host)
     struct buf peer = {0};
     if (core_failed(host->first.core) != 0 || !core_serving(host->first.core, reason)) return;
     host->is_ready_logged = true;
-    const bool is_off = host->config->client.host[0] == 0;
-    config_get(host->config, is_off ? "tls-client" : "client", &client);
+    config_get(host->config, client_option(host->config), &client);
     config_get(host->config, "peer", &peer);
     host_log_always("ready", "ready: %s, clients on %.*s, peers on %.*s", host->config->name,
                     (int)client.size, (const char *)client.data, (int)peer.size,
@@ -371,6 +377,7 @@ static void log_listeners(const struct config *config)
         config_get(config, config_listener_name(i), &text);
         if (is_tls) buf_text(&text, config_takes_plain(config, i) ? " (TLS and plain)" : " (TLS)");
     }
+    if (config->unix_socket[0] != 0) buf_printf(&text, ", unixsocket %s", config->unix_socket);
     host_log_printf(1, "listening", "listening: %.*s", (int)text.size, (const char *)text.data);
     buf_close(&text);
 }
@@ -459,7 +466,10 @@ int host_loop_run(struct host_options *options, struct config *config)
     host->file_limit = raise_file_limit();
     host->first.exit_code = start(host, message);
     /* The process ends here: what is open goes with it, without a chance to touch anything. */
-    if (host->first.exit_code != 0) return fail_start(host->first.exit_code, message);
+    if (host->first.exit_code != 0) {
+        host_unix_remove(&host->first.net.unix_socket);
+        return fail_start(host->first.exit_code, message);
+    }
     host_memory_log(config);
     serve(host);
     if (host->first.exit_code != 0) {

@@ -14,11 +14,13 @@ static const enum config_listener listener_of[HOST_PORT_COUNT] = {
     [HOST_PORT_LINK] = CONFIG_PEER,
     [HOST_PORT_TLS_CLIENT] = CONFIG_TLS_CLIENT,
     [HOST_PORT_TLS_CLUSTER] = CONFIG_TLS_CLUSTER,
+    [HOST_PORT_UNIX] = CONFIG_CLIENT,
 };
 
 /* NULL: that listener has no TLS. */
 static struct host_tls_accept *tls_accept_of(struct host_net *net, enum host_port port_kind)
 {
+    if (port_kind == HOST_PORT_UNIX) return NULL;
     if (!config_takes_tls(net->config, listener_of[port_kind])) return NULL;
     return &net->tls_accepts[port_kind == HOST_PORT_LINK ? CORE_SIDE_PEERS : CORE_SIDE_CLIENTS];
 }
@@ -90,6 +92,7 @@ static void judge_open(struct host_net *net)
     LIST_EACH(struct host_connection, connection, &net->open, all) {
         if (connection->session == NULL || !list_empty(&connection->broken)) continue;
         if (connection->is_borrowed) continue; /* Core 0 decides. */
+        if (connection->port_kind == HOST_PORT_UNIX) continue;
         if (!connection->is_tls && !config_takes_plain(config, connection->caller.listener)) {
             plain_count++;
         } else if (connection->port_kind == HOST_PORT_LINK
@@ -148,20 +151,42 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
     host_peers_init(&net->peers, net, seed);
 }
 
+static enum err listen_tcp(struct host_net *net, const struct config *config,
+                           enum host_port port_kind, struct config_address *address, char *message)
+{
+    struct host_listener *listener = &net->listeners[port_kind];
+    if (config->is_redis_server && address->host[0] != 0 &&
+        (port_kind == HOST_PORT_CLIENT || port_kind == HOST_PORT_TLS_CLIENT))
+        return host_listener_bind(listener, net->loop, config->bind, address->port, message);
+    return host_listener_open(listener, net->loop, config_listener_name(listener_of[port_kind]),
+                              address, message);
+}
+
+static enum err listen_unix(struct host_net *net, const struct config *config, char *message)
+{
+    struct host_listener *listener = &net->listeners[HOST_PORT_UNIX];
+    int file = -1;
+    if (config->unix_socket[0] == 0 || listener->is_open) return OK;
+    const enum err err = host_unix_listen(&net->unix_socket, config->unix_socket,
+                                          config->unix_socket_mode, &file, message);
+    if (err == OK) host_listener_adopt(listener, net->loop, file);
+    return err;
+}
+
 enum err host_net_listen(struct host_net *net, struct config *config, char *message)
 {
-    struct config_address *addresses[HOST_PORT_COUNT] = {
+    struct config_address *addresses[HOST_PORT_UNIX] = {
         [HOST_PORT_CLIENT] = &config->client,
         [HOST_PORT_CLUSTER] = &config->cluster_client,
         [HOST_PORT_LINK] = &config->peer,
         [HOST_PORT_TLS_CLIENT] = &config->tls_client,
         [HOST_PORT_TLS_CLUSTER] = &config->tls_cluster_client,
     };
-    enum err result = OK;
-    for (uint32_t i = 0; i < HOST_PORT_COUNT; i++) {
-        const enum err err = host_listener_open(&net->listeners[i], net->loop,
-                                                config_listener_name(listener_of[i]), addresses[i],
-                                                message);
+    /* First, because fixtures wait for the TCP port and then connect to the Unix socket. */
+    enum err result = listen_unix(net, config, message);
+    if (result != OK) return result;
+    for (enum host_port i = 0; i < HOST_PORT_UNIX; i++) {
+        const enum err err = listen_tcp(net, config, i, addresses[i], message);
         if (err != OK) result = err;
         if (err != OK && err != ERR_AGAIN) break;
     }
@@ -252,6 +277,7 @@ uint32_t host_net_public(const struct host_net *net)
 
 void host_net_refuse(struct host_net *net)
 {
+    host_unix_remove(&net->unix_socket);
     for (enum host_port port_kind = 0; port_kind < HOST_PORT_COUNT; port_kind++) {
         if (port_kind != HOST_PORT_LINK) host_listener_close(&net->listeners[port_kind]);
     }
@@ -268,6 +294,7 @@ bool host_net_flushed(const struct host_net *net)
 
 void host_net_close(struct host_net *net)
 {
+    host_unix_remove(&net->unix_socket);
     for (uint32_t i = 0; i < HOST_PORT_COUNT; i++) host_listener_close(&net->listeners[i]);
     while (!list_empty(&net->open)) {
         host_connection_drop(LIST_ITEM(net->open.next, struct host_connection, all));

@@ -16,6 +16,7 @@
 #include "node/server/host/host_peer.h"
 #include "node/server/host/host_socket.h"
 #include "node/server/host/host_tls_accept.h"
+#include "node/server/host/host_unix.h"
 #include "node/server/util/net.h"
 #include "storage/base/list.h"
 
@@ -39,6 +40,7 @@ enum host_port {
     HOST_PORT_LINK,
     HOST_PORT_TLS_CLIENT,
     HOST_PORT_TLS_CLUSTER,
+    HOST_PORT_UNIX, /* Follows the TCP ports. */
     HOST_PORT_COUNT
 };
 
@@ -51,6 +53,7 @@ struct host_net {
     struct config *config;
     struct core *core; /* NULL until host_net_start */
     struct host_listener listeners[HOST_PORT_COUNT];
+    struct host_unix unix_socket;
     struct list open;
     struct list closing;
     struct list broken;

@@ -71,7 +71,7 @@ static const char *from_environment(const char *option)
 
 /* Variables that begin like ours but name no option are left alone: systems that start containers set some, such as
  * KVNODE_PORT for a service called kvnode. */
-static enum err load_environment(struct config *config, char *message)
+enum err host_options_environment(struct config *config, char *message)
 {
     const struct config_option *option = config_option(0);
     for (uint32_t at = 0; option != NULL; option = config_option(++at)) {
@@ -223,6 +223,19 @@ static enum err find_quoted_folder(const struct config *config, char *message)
     return ERR_INVALID;
 }
 
+void host_options_adopt_name(struct config *config)
+{
+    char path[CONFIG_PATH_MAX + sizeof IDENTITY_FILE];
+    char message[HOST_OPTIONS_MESSAGE_SIZE]; /* identity_open() reports errors. */
+    struct buf bytes = {0};
+    struct identity identity;
+    (void)snprintf(path, sizeof path, "%s/" IDENTITY_FILE, config->data);
+    if (!config->has_name && host_options_read("data", path, &bytes, message) == OK &&
+        identity_decode(buf_slice(&bytes), &identity) == OK)
+        config_adopt_name(config, identity.name);
+    buf_close(&bytes);
+}
+
 enum err host_options_load(struct host_options *options, struct config *config, char *message)
 {
     char host[256] = "";
@@ -237,11 +250,12 @@ enum err host_options_load(struct host_options *options, struct config *config, 
         config_defaults(config, host);
         config_fit_memory(config, host_memory_limit("", option));
         if (file != NULL) err = load_file(config, file, buf_slice(&text), message);
-        if (err == OK) err = load_environment(config, message);
+        if (err == OK) err = host_options_environment(config, message);
         if (err == OK) err = load_arguments(options, config, message);
         if (config->memory_limit == option) break;
     }
     buf_close(&text);
+    if (err == OK) host_options_adopt_name(config);
     if (err == OK) err = config_finish(config, message);
     if (err == OK) err = find_quoted_folder(config, message);
     return err;

@@ -29,6 +29,11 @@ enum err host_options_load(struct host_options *options, struct config *config, 
 /* After that has failed: whether log-format is json, whatever is wrong with other options. */
 bool host_options_want_json(const struct host_options *options);
 
+/* Two steps of host_options_load(): the variables KVNODE_*, and the default name of a node that has run before. The
+ * host name will not do for that, because each new container has another. */
+enum err host_options_environment(struct config *config, char *message);
+void host_options_adopt_name(struct config *config);
+
 /* Appends the file that @option names. Errors as above. */
 enum err host_options_read(const char *option, const char *path, struct buf *text, char *message);
 

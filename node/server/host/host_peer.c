@@ -294,7 +294,7 @@ static void on_connect(uv_connect_t *connect, int status)
     }
     const struct host_trust *trust = &peer->net->certs->sides[CORE_SIDE_PEERS].trust;
     attempt->socket.tls = host_tls_create(trust, CONFIG_CERTIFY_YES, true);
-    (void)uv_timer_start(&peer->timer, on_share_over, HOST_TLS_HANDSHAKE_MS, 0);
+    (void)uv_timer_start(&peer->timer, on_share_over, peer->net->config->handshake_timeout_ms, 0);
     receive(peer, (struct slice){0});
 }
 

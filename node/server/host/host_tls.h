@@ -10,7 +10,6 @@
 
 #include "node/server/host/host_trust.h"
 
-#define HOST_TLS_HANDSHAKE_MS 5000u
 #define HOST_TLS_HANDSHAKE_SIZE_MAX (32u * KIB) /* limit on the other side's handshake data */
 /* Rate limit for post-handshake messages such as key updates, which are small but expensive to process. */
 #define HOST_TLS_UPDATES_MAX 8u

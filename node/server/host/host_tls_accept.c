@@ -43,8 +43,9 @@ static void on_tick(uv_timer_t *timer)
     struct host_tls_accept *tls_accept = timer->data;
     if (tls_accept->count == 0) (void)uv_timer_stop(timer);
     LIST_EACH(struct host_tls_pending, caller, &tls_accept->pending, all) {
-        if (uv_now(timer->loop) - caller->since_ms < HOST_TLS_HANDSHAKE_MS) break;
-        evict(caller, "no TLS handshake within 5 s");
+        if (uv_now(timer->loop) - caller->since_ms < tls_accept->setup.config->handshake_timeout_ms)
+            break;
+        evict(caller, "no TLS handshake within handshake-timeout");
     }
 }
 

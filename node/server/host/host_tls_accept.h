@@ -3,7 +3,7 @@
  *
  * Clients, peers and HTTP each have their own instance, so that one kind cannot starve the others.
  *
- * Time limits. A connection has HOST_TLS_HANDSHAKE_MS. Handshakes get HOST_TLS_ACCEPT_TURN_NS per event loop
+ * Time limits. A connection has `handshake-timeout`. Handshakes get HOST_TLS_ACCEPT_TURN_NS per event loop
  * iteration, plus the step in progress. The rest are not read until the next iteration, so a burst of handshakes
  * delays no heartbeat.
  *

@@ -100,6 +100,10 @@ struct net {
     void (*audit_log)(void *context, const char *fields);
     void (*keep_secret)(void *context);
     bool (*load_users)(void *context, char *message);
+    /* NULL unless the node runs as redis-server. Makes temporary data permanent, or @message says why it cannot. */
+    bool (*save)(void *context, char *message);
+    /* Likewise. Stops the node. The client sees the end of @connection only when the process has exited. */
+    void (*shutdown)(void *context, void *connection, bool is_nosave);
     /* NULL: nobody knows. */
     void (*process)(void *context, struct net_process *process);
     /* Handles that the process has, and may have. It may take a microsecond for each. NULL: nobody knows. */
