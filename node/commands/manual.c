@@ -66,8 +66,7 @@ static const struct manual_family families[] = {
      "ft.add ft.config ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain "
      "ft.explaincli ft.get ft.mget ft.profile ft.spellcheck ft.sugadd ft.sugdel "
      "ft.sugget ft.suglen ft.syndump ft.synupdate"},
-    {"Server control", "send SIGTERM to stop a node, and use INFO or KV.DOCTOR to inspect it",
-     "debug shutdown"},
+    {"Debugging", "use INFO or KV.DOCTOR to inspect a node", "debug"},
 };
 
 const struct manual_family *manual_family_at(uint32_t at)

@@ -524,3 +524,17 @@ TEST(config, tls_listener_leaves_the_ordinary_one_plain_and_is_advertised_beside
     config.tls_client.port = 1;
     EXPECT_EQ(config_related(&config, message), ERR_INVALID);
 }
+
+TEST(config, the_data_directory_names_only_a_node_without_a_name)
+{
+    const char *const cases[][3] = {{"zone", "a", "stored"},
+                                    {"cluster", "stored=a:1,other=b:1", "stored"},
+                                    {"cluster", "stored=a:1,host1=b:1", "host1"},
+                                    {"name", "host1", "host1"}};
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct config config = defaults();
+        EXPECT_EQ(config_set(&config, cases[i][0], cases[i][1], message), OK);
+        config_adopt_name(&config, "stored");
+        EXPECT_TEXT(config.name, cases[i][2]);
+    }
+}

@@ -22,8 +22,7 @@
 #define CONFIG_OPTIONS_MAX 112u              /* in the table, at the most */
 #define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* size of every @message below */
 /* The values of two fields that only the simulator changes. */
-#define CONFIG_SLICE_UNITS                                                                         \
-    4096 /* For one task, or for all jobs together (node/engine/batch/work_budget.h). */
+#define CONFIG_SLICE_UNITS 4096 /* For one task, or for all jobs together (work_budget.h). */
 #define CONFIG_TASK_EFFECTS_MAX 4096u
 #define CONFIG_SWEEP_INTERVAL_MS 100u
 
@@ -172,8 +171,8 @@ enum err config_set_verbatim(struct config *config, struct slice name, struct sl
 /* The lines of a file, in UTF-8 or UTF-16: `name = value`; '#' or ';' at the start of a line or behind a space begins a
  * comment. An option that occurs twice is refused. ERR_INVALID: @message names the line; earlier lines are taken. */
 enum err config_set_file(struct config *config, struct slice text, char *message);
-/* Takes @name, which the data directory has, unless the options name this node: directly, or by listing its host name in
- * `cluster`. */
+/* Takes @name, which the data directory has, unless the options name this node: directly, or by listing its host name
+ * in `cluster`. */
 void config_adopt_name(struct config *config, const char *name);
 /* Relations between options; fills what was left open (advertised addresses). Call once, last. */
 enum err config_finish(struct config *config, char *message);
@@ -235,9 +234,6 @@ bool config_networks_have(const char *networks, const char *address);
  * is set, only known prefixes match; otherwise only whole names match. */
 const char *config_foreign(struct slice name, bool by_beginning);
 
-/* These parse and format notify-keyspace-events as Redis does. Parsing returns false for an unknown letter. */
-bool config_events(struct slice text, uint32_t *events);
-void config_events_put(uint32_t events, struct buf *out);
 /* "name=host:port" as an item of the option cluster. Returns why it is invalid, or NULL. */
 const char *config_parse_member(struct slice text, struct config_member *member);
 /* "host:port", "[v6]:port", ":port" (all addresses: host becomes "::"); the port may be 0 to 65535. */

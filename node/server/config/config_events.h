@@ -2,6 +2,8 @@
 #ifndef KV_SERVER_CONFIG_CONFIG_EVENTS_H
 #define KV_SERVER_CONFIG_CONFIG_EVENTS_H
 
+#include "storage/base/bytes.h"
+
 /* Classes of notify-keyspace-events, with Redis' letters. */
 enum config_event {
     CONFIG_EVENT_KEYSPACE = 1,  /* K */
@@ -19,5 +21,9 @@ enum config_event {
     CONFIG_EVENT_NEW = 16384,   /* n */
     CONFIG_EVENT_MISS = 2048,   /* m: never happens here */
 };
+
+/* These parse and format notify-keyspace-events as Redis does. Parsing returns false for an unknown letter. */
+bool config_events(struct slice text, uint32_t *events);
+void config_events_put(uint32_t events, struct buf *out);
 
 #endif

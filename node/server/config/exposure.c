@@ -33,7 +33,10 @@ bool exposure_warning(const struct config *config, bool is_open, char *warning)
     const bool is_exposed = exposure_find(config, is_open && config->insecure, text);
     const bool is_intended = config->insecure && !config->is_excepted;
     warning[0] = 0;
-    if (is_exposed) {
+    if (config->is_redis_server && config->insecure) {
+        if (is_exposed)
+            (void)snprintf(warning, ERR_MESSAGE_SIZE, "insecure: %s; protected-mode is off", text);
+    } else if (is_exposed) {
         (void)snprintf(
             warning, ERR_MESSAGE_SIZE, "insecure: %s; %s", text,
             is_intended
@@ -49,6 +52,11 @@ bool exposure_warning(const struct config *config, bool is_open, char *warning)
                        "connect, and so is the next start; give it one, or turn it off");
     }
     return warning[0] != 0;
+}
+
+bool exposure_denies(const struct config *config, bool is_open)
+{
+    return config->is_redis_server && !config->insecure && is_open;
 }
 
 enum err exposure_guard(struct disk *disk)

@@ -16,6 +16,8 @@
 bool exposure_find(const struct config *config, bool is_open, char *text);
 /* Writes the warning for the log and the status (ERR_MESSAGE_SIZE bytes). Returns false if there is none. */
 bool exposure_warning(const struct config *config, bool is_open, char *warning);
+/* Redis' protected mode: true if clients on other machines are rejected. */
+bool exposure_denies(const struct config *config, bool is_open);
 enum err exposure_guard(struct disk *disk);
 
 #endif

@@ -21,22 +21,32 @@
 static struct {
     struct config *config;
     struct core *core;
+    struct slice user_lines; /* the `user` directives of redis.conf */
     bool may_be_exempt;
     bool is_open; /* known to be open even before the log is read */
 } auth;
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
 
+static bool is_secret_flag(struct slice name)
+{
+    return config_is_secret(name) || slice_equal_fold(name, "user") ||
+           slice_equal_fold(name, "masterauth") || slice_equal_fold(name, "primaryauth") ||
+           slice_equal_fold(name, "tls-client-key-file-pass");
+}
+
 char **host_auth_mask_secrets(int argc, char **argv)
 {
     char **copy = mem_zero(((size_t)argc + 1) * sizeof *copy);
     for (int i = 0; i < argc; i++) copy[i] = mem_copy(argv[i], strlen(argv[i]) + 1);
     for (int i = 1; i < argc; i++) {
-        const size_t size = strcspn(argv[i], "=");
-        if (strncmp(argv[i], "--", 2) != 0 || !config_is_secret(slice_of(argv[i] + 2, size - 2)))
+        const size_t size = strcspn(argv[i], "= ");
+        if (strncmp(argv[i], "--", 2) != 0 || !is_secret_flag(slice_of(argv[i] + 2, size - 2)))
             continue;
-        char *value = argv[i][size] == '=' ? argv[i] + size + 1 : argv[i + 1];
+        char *value = argv[i][size] != 0 ? argv[i] + size + 1 : argv[i + 1];
         if (value != NULL) memset(value, '*', strlen(value));
+        for (int j = i + 1; j < argc && strncmp(argv[j], "--", 2) != 0; j++)
+            memset(argv[j], '*', strlen(argv[j])); /* The rules of --user. */
     }
     return copy;
 }
@@ -60,12 +70,25 @@ static void protect_secret_options(const struct config *config)
 
 /* ---- users defined by options ----------------------------------------------------------------------------- */
 
+void host_auth_set_users(struct slice lines)
+{
+    auth.user_lines = lines;
+    if (lines.size > 0) disable_dumps(NULL);
+}
+
+static const char *source_of_users(void)
+{
+    if (auth.user_lines.size > 0) return "among the user directives";
+    return auth.config->acl_file[0] != 0 ? "aclfile: " : "requirepass";
+}
+
 /* Loads the users into the core, or into @users for validation. */
 static enum err read_users(struct users *users, char *message)
 {
     char reason[HOST_OPTIONS_MESSAGE_SIZE];
     const struct config *config = auth.config;
     struct buf file = {0};
+    buf_append(&file, auth.user_lines.data, auth.user_lines.size);
     enum err err = config->acl_file[0] == 0
                        ? OK
                        : host_options_read("aclfile", config->acl_file, &file, reason);
@@ -75,8 +98,7 @@ static enum err read_users(struct users *users, char *message)
         err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
                             : core_configure_users(auth.core, buf_slice(&file), reason);
         if (err != OK)
-            (void)err_say(err, message, "%s%.200s: %s",
-                          config->acl_file[0] != 0 ? "aclfile: " : "requirepass", config->acl_file,
+            (void)err_say(err, message, "%s%.200s: %s", source_of_users(), config->acl_file,
                           reason);
     }
     password_wipe(buf_slice(&file));
@@ -166,6 +188,9 @@ static enum err check_exposure(bool is_open, char *message)
 {
     char text[EXPOSURE_TEXT_SIZE];
     struct config *config = auth.config;
+    /* Redis' ports follow Redis' rules: they need no TLS, and exposure_denies() checks each client. */
+    if (config->is_redis_server && !config->insecure)
+        config->public_listeners &= ~(1u << CONFIG_CLIENT | 1u << CONFIG_TLS_CLIENT);
     if (config->insecure || !exposure_find(config, is_open, text)) return OK;
     config->insecure = config->is_excepted = auth.may_be_exempt;
     if (config->is_excepted) return OK;

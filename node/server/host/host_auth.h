@@ -10,6 +10,8 @@
 
 /* Gives a copy of the command line, and blanks the passwords in the original, which other processes can read. */
 char **host_auth_mask_secrets(int argc, char **argv);
+/* Keeps @lines, which replace the contents of aclfile. Call before host_auth_check(). */
+void host_auth_set_users(struct slice lines);
 /* Call before anything is created or opened. Keeps @config. ERR_INVALID: @message explains why the node cannot
  * start. */
 enum err host_auth_check(struct config *config, char *message);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "node/server/config/exposure.h"
 #include "node/server/host/host_tsan.h"
 #include "node/sharding/map/shard_map.h"
 #include "raft/handshake.h"
@@ -17,6 +18,9 @@
 #define BATCH_WRITE_SIZE (8u * KIB) /* copying more costs as much as the system call */
 #define DELAY_ACKS_EVERY 32u        /* reads of a link between two requests for delayed ACKs */
 #define PLAIN_CLIENT "-DENIED this port requires TLS: connect with --tls, or rediss://\r\n"
+#define PROTECTED                                                                                  \
+    "-DENIED the server is in protected mode and accepts only local clients: set requirepass, or " \
+    "start it with --protected-mode no\r\n"
 #define PLAIN_PEER                                                                                 \
     "it requires TLS: set peer-cert-file on this node, or set allow-plain-peers there"
 
@@ -155,7 +159,7 @@ static void close_gracefully(struct host_connection *connection)
     flush_batched(connection);
     /* Discarding the input of a lent socket would leave gaps in the requests that the shard reads. */
     if (connection->socket.is_broken || connection->is_lent || connection->is_borrowed ||
-        connection->is_discarded || net->closing_count >= net->closing_max) {
+        connection->is_discarded || connection->is_held || net->closing_count >= net->closing_max) {
         host_connection_drop(connection);
         return;
     }
@@ -180,6 +184,14 @@ void host_connection_fail(struct host_connection *connection)
 
 /* ---- admission ------------------------------------------------------------------------------------------ */
 
+static bool is_denied(const struct host_connection *connection)
+{
+    const struct host_net *net = connection->net;
+    if (connection->port_kind == HOST_PORT_UNIX || host_socket_is_loopback(&connection->socket))
+        return false;
+    return exposure_denies(net->config, core_is_open(net->core));
+}
+
 static void name_client(const struct host_connection *connection, char *address)
 {
     if (connection->port_kind == HOST_PORT_UNIX) {
@@ -200,6 +212,9 @@ static void admit(struct host_connection *connection)
     connection->is_tls = tls != NULL;
     if (is_link) {
         connection->session = core_link_open(core, connection);
+    } else if (is_denied(connection)) {
+        (void)host_socket_send(&connection->socket, (const uint8_t *)PROTECTED, strlen(PROTECTED),
+                               strlen(PROTECTED));
     } else {
         char address[HOST_SOCKET_NAME_SIZE];
         const bool is_cluster = connection->port_kind == HOST_PORT_CLUSTER ||
@@ -495,6 +510,13 @@ int host_connection_file(const struct host_connection *connection)
 {
     if (connection->remote.handle != NULL) return connection->remote.file;
     return host_socket_handle(&connection->socket);
+}
+
+void host_connection_hold(struct host_connection *connection)
+{
+    /* The duplicate is never closed. */
+    connection->is_held = host_tsan_fresh(
+                              fcntl(host_connection_file(connection), F_DUPFD_CLOEXEC, 0)) >= 0;
 }
 
 static int net_file(void *context, void *pointer)

@@ -48,6 +48,7 @@ struct host_connection {
     bool is_tls;
     STACK_OF(X509) * chain; /* a client's verified certificate chain; NULL: none presented */
     bool is_dropped;
+    bool is_held;      /* see host_connection_hold() */
     bool is_discarded; /* closing resets the connection */
     struct host_buffers_entry buffers;
     uint8_t ref_count; /* references: the libuv handle and an I/O thread */
@@ -69,6 +70,8 @@ void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);
 /* The descriptor of the socket, which may belong to an I/O thread. */
 int host_connection_file(const struct host_connection *connection);
+/* Keeps the socket open until the process exits, even after the connection is closed. */
+void host_connection_hold(struct host_connection *connection);
 /* The expel callback of struct host_tls_accept_setup. */
 void host_connection_evict(struct host_socket *socket, bool is_plain);
 /* Both functions close the connection at once. The first also notifies the core, unless the core already knows. */

@@ -10,6 +10,7 @@
 #include "node/replication/log_backoff.h"
 #include "node/server/core.h"
 #include "node/server/host/host_auth.h"
+#include "node/server/host/host_connection.h"
 #include "node/server/host/host_folder.h"
 #include "node/server/host/host_http.h"
 #include "node/server/host/host_io_threads.h"
@@ -17,6 +18,7 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_memory.h"
 #include "node/server/host/host_process.h"
+#include "node/server/host/host_redis.h"
 #include "node/server/host/host_shards.h"
 #include "node/server/host/host_signal.h"
 #include "storage/base/check.h"
@@ -38,7 +40,9 @@ struct host {
     struct host_http http;
     uv_timer_t log_timer;
     uv_signal_t signals[3];
-    bool is_stopping;     /* by a signal */
+    bool is_stopping; /* by a signal or SHUTDOWN */
+    bool is_signaled;
+    bool is_shutdown_requested;
     bool is_ready_logged; /* "ready" was said */
     uint64_t file_limit;  /* file handles that this process may have */
     uint32_t reserved;    /* of them not for clients, at least */
@@ -47,9 +51,10 @@ struct host {
     uint64_t socket_size; /* Of the clients, at the last check of the memory. */
 };
 
-static int fail_start(int code, const char *message)
+static int fail_start(const struct host_options *options, int code, const char *message)
 {
     host_log_refusal(message);
+    if (options->redis != NULL) host_redis_fail(options->redis, message);
     return code;
 }
 
@@ -69,6 +74,10 @@ static void say_ready(struct host *host)
     struct buf peer = {0};
     if (core_failed(host->first.core) != 0 || !core_serving(host->first.core, reason)) return;
     host->is_ready_logged = true;
+    if (host->options->redis != NULL) {
+        host_redis_ready(host->options->redis);
+        return;
+    }
     config_get(host->config, client_option(host->config), &client);
     config_get(host->config, "peer", &peer);
     host_log_always("ready", "ready: %s, clients on %.*s, peers on %.*s", host->config->name,
@@ -91,6 +100,14 @@ static void share_files(struct host *host)
     host->first.net.net.spare_file_count = host->file_limit > taken ? host->file_limit - taken : 1;
 }
 
+static void begin_stop(struct host *host)
+{
+    if (host->is_stopping) return;
+    host->is_stopping = true;
+    host_shards_hand_over(&host->shards);
+    core_stop(host->first.core, uv_now(&host->first.loop));
+}
+
 static void after_turn(struct host_core *first, uint64_t now_ms)
 {
     struct host *host = (void *)first;
@@ -104,6 +121,7 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
         host_shared_publish_limits(&host->shared, host->config);
         host_shards_tick(&host->shards);
     }
+    if (host->is_shutdown_requested) begin_stop(host);
     if (host->is_stopping && core_drained(first->core)) host_shards_stop(&host->shards);
     host_http_turn(&host->http);
     if (!host->is_ready_logged) say_ready(host);
@@ -133,6 +151,20 @@ static enum net_shard_state net_shard_state(void *context, uint8_t id)
     return host_shards_state(&host->shards, id);
 }
 
+static bool net_save(void *context, char *message)
+{
+    const struct host *host = context;
+    return host_redis_data_save(&host->options->redis->data, message) == OK;
+}
+
+static void net_shutdown(void *context, void *connection, bool is_nosave)
+{
+    struct host *host = context;
+    host->is_shutdown_requested = true;
+    host->options->redis->is_nosave = is_nosave;
+    if (connection != NULL) host_connection_hold(connection);
+}
+
 static int answer_http(void *context, const struct user *user, const char *path, struct buf *body,
                        const char **type)
 {
@@ -145,15 +177,14 @@ static int answer_http(void *context, const struct user *user, const char *path,
 static void on_stop(uv_signal_t *handle, int number)
 {
     struct host *host = handle->data;
-    if (host->is_stopping) {
+    if (host->is_signaled) {
         /* Whoever asks twice does not want to wait; the log on disk is as safe as after a crash. */
         (void)signal(number, SIG_DFL);
         (void)raise(number);
         return;
     }
-    host->is_stopping = true;
-    host_shards_hand_over(&host->shards);
-    core_stop(host->first.core, uv_now(&host->first.loop));
+    host->is_signaled = true;
+    begin_stop(host);
 }
 
 /* Says which options have changed and are not in force. The members are in the data directory. */
@@ -178,7 +209,9 @@ static void on_reload(uv_signal_t *handle, int number)
     struct config *fresh = mem_alloc(sizeof *fresh);
     (void)number;
     host_certs_reload(&host->first.certs);
-    if (host_options_load(host->options, fresh, message) == OK) {
+    if (host->options->redis != NULL) {
+        host_auth_reload(NULL); /* Like Redis, the node reads redis.conf only once. */
+    } else if (host_options_load(host->options, fresh, message) == OK) {
         core_reload(host->first.core, fresh);
         host_auth_reload(fresh);
         memcpy(host->given->requirepass, fresh->requirepass, sizeof fresh->requirepass);
@@ -249,6 +282,7 @@ static uint32_t divide_files(const struct config *config, uint64_t files)
 
 static void warn_of_names(const struct config *config)
 {
+    if (config->is_redis_server) return;
     for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
         const struct config_address *address = config_listener_address(config, at);
         if (!config_address_public(address) || (config->public_listeners >> at & 1) != 0) continue;
@@ -364,6 +398,8 @@ static int start(struct host *host, char *message)
     host_memory_trim(); /* What it took to make the keydir. */
     if (err != OK) return code;
     err = host_auth_start(host->first.core, &host->first.disk.disk, message);
+    if (err == OK && host->options->redis != NULL)
+        err = host_redis_start(host->options->redis, host->first.core, message);
     return err == OK ? 0 : err == ERR_IO ? EXIT_DISK : EXIT_BAD_CONFIG;
 }
 
@@ -384,7 +420,8 @@ static void log_listeners(const struct config *config)
 
 static void on_log_timer(uv_timer_t *timer)
 {
-    (void)timer;
+    const struct host_redis *redis = timer->data;
+    if (redis != NULL) host_daemon_follow_log(&redis->daemon);
     host_log_report_suppressed();
 }
 
@@ -395,7 +432,8 @@ static void serve(struct host *host)
     host->reserved = reserved;
     host->beside_data = FILES_RESERVED_MIN + files_of_io_threads(host->config);
     warn_of_names(host->config);
-    host_folder_warn(host->first.disk.folder, host->config->data);
+    if (host->options->redis == NULL || !host->options->redis->data.is_temporary)
+        host_folder_warn(host->first.disk.folder, host->config->data);
     host_certs_start(&host->first.certs, &host->first.loop, core_tls_of(host->first.core));
     host_net_start(&host->first.net, host->first.core, &host->first.certs, reserved / 4);
     if (reserved / 4 < host->http.count_max) host->http.count_max = reserved / 4;
@@ -408,6 +446,7 @@ static void serve(struct host *host)
     host_signal_end();
     log_listeners(host->config);
     CHECK(uv_timer_init(&host->first.loop, &host->log_timer) == 0);
+    host->log_timer.data = host->options->redis;
     CHECK(uv_timer_start(&host->log_timer, on_log_timer, HOST_LOG_REPORT_MS, HOST_LOG_REPORT_MS) ==
           0);
     share_files(host);
@@ -429,6 +468,7 @@ static void stop(struct host *host)
     const bool has_threads = !host_shards_close(&host->shards);
     if (is_removed) host_join_leave(&host->first.disk.disk, host->config->name);
     if (!has_threads) host_disk_close(&host->first.disk); /* It holds the lock and the watchdog. */
+    if (!has_threads && host->options->redis != NULL) host_redis_stop(host->options->redis);
     for (uint32_t i = 0; i < 3; i++) uv_close((uv_handle_t *)&host->signals[i], NULL);
     if (has_threads || host->first.net.peers.lookup_count > 0) {
         /* libuv would wait for the look-up of a name at exit, and that can take long. */
@@ -446,10 +486,11 @@ int host_loop_run(struct host_options *options, struct config *config)
     bool is_over = false;
     (void)umask(077);
     host_memory_start(config);
-    if (host_auth_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);
+    if (host_auth_check(config, message) != OK)
+        return fail_start(options, EXIT_BAD_CONFIG, message);
     const int code = host_join_run(config, host_process_random(), &is_over, message);
     if (is_over) return 0;
-    if (code != 0) return fail_start(code, message);
+    if (code != 0) return fail_start(options, code, message);
     struct host *host = mem_zero(sizeof *host);
     (void)signal(SIGPIPE, SIG_IGN);
     (void)setenv("UV_USE_IO_URING", "0", 0); /* host_disk.h does what the disk needs. */
@@ -462,13 +503,15 @@ int host_loop_run(struct host_options *options, struct config *config)
     host->first.net.net.shard_delete = net_shard_delete;
     host->first.net.net.shard_stop = net_shard_stop;
     host->first.net.net.shard_state = net_shard_state;
+    host->first.net.net.save = options->redis != NULL ? net_save : NULL;
+    host->first.net.net.shutdown = options->redis != NULL ? net_shutdown : NULL;
     host_http_init(&host->http, &host->first.loop);
     host->file_limit = raise_file_limit();
     host->first.exit_code = start(host, message);
     /* The process ends here: what is open goes with it, without a chance to touch anything. */
     if (host->first.exit_code != 0) {
         host_unix_remove(&host->first.net.unix_socket);
-        return fail_start(host->first.exit_code, message);
+        return fail_start(options, host->first.exit_code, message);
     }
     host_memory_log(config);
     serve(host);

@@ -11,6 +11,7 @@
 #include "node/replication/bootstrap/identity.h"
 #include "node/server/config/config_memory.h"
 #include "node/server/config/version.h"
+#include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_memory.h"
 
@@ -225,15 +226,11 @@ static enum err find_quoted_folder(const struct config *config, char *message)
 
 void host_options_adopt_name(struct config *config)
 {
-    char path[CONFIG_PATH_MAX + sizeof IDENTITY_FILE];
-    char message[HOST_OPTIONS_MESSAGE_SIZE]; /* identity_open() reports errors. */
-    struct buf bytes = {0};
     struct identity identity;
-    (void)snprintf(path, sizeof path, "%s/" IDENTITY_FILE, config->data);
-    if (!config->has_name && host_options_read("data", path, &bytes, message) == OK &&
-        identity_decode(buf_slice(&bytes), &identity) == OK)
+    /* If it cannot be read, the start reports why. */
+    if (!config->has_name &&
+        host_disk_peek_identity(config->data, config->encryption_key_file, &identity))
         config_adopt_name(config, identity.name);
-    buf_close(&bytes);
 }
 
 enum err host_options_load(struct host_options *options, struct config *config, char *message)
@@ -321,7 +318,8 @@ static void print_usage(void)
 {
     printf("kvnode %s - a node of a replicated key-value cluster\n\n"
            "usage: kvnode [--config FILE] [--OPTION VALUE ...]\n"
-           "       kvnode recover --force --data DIR    after a permanent loss of quorum\n\n"
+           "       kvnode recover --force --data DIR    after a permanent loss of quorum\n"
+           "       redis-server [redis.conf] [FLAG ...]  through a link of that name\n\n"
            "Options can also be set in FILE (`option = value`) or in the environment\n"
            "(KVNODE_MAX_VALUE for max-value). The command line overrides the environment,\n"
            "which overrides the file. Without options, kvnode runs a single-node cluster\n"

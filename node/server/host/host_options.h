@@ -21,6 +21,7 @@ struct host_options {
     int argc;
     char **argv; /* keeps */
     enum host_action wish;
+    struct host_redis *redis; /* NULL unless the node runs as redis-server */
 };
 
 /* Fills @config from every source. ERR_INVALID: @message (HOST_OPTIONS_MESSAGE_SIZE) is one line for the

@@ -5,16 +5,16 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_options.h"
+#include "node/server/host/host_redis.h"
 #include "node/server/host/host_rescue.h"
 #include "node/server/host/host_signal.h"
 #include "storage/base/check.h"
 
-int main(int argc, char **argv)
+static int run_node(int argc, char **argv)
 {
     static struct config config;
     static struct host_options options;
     char message[HOST_OPTIONS_MESSAGE_SIZE] = "";
-    if (host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
     host_signal_begin();
     options.argc = argc;
     options.argv = host_auth_mask_secrets(argc, argv);
@@ -28,7 +28,14 @@ int main(int argc, char **argv)
         return 0;
     }
     host_log_setup((int)config.log_level, config.log_format == CONFIG_JSON, config.name);
-    const int code = host_loop_run(&options, &config);
+    return host_loop_run(&options, &config);
+}
+
+int main(int argc, char **argv)
+{
+    const bool is_redis_server = argc > 0 && host_redis_wanted(argv[0]);
+    if (!is_redis_server && host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
+    const int code = is_redis_server ? host_redis_run(argc, argv) : run_node(argc, argv);
     /* A node that failed leaves at once: no destructor of a library may wait for a thread. */
     if (code != 0) _exit(code);
     return 0;

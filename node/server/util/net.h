@@ -102,7 +102,7 @@ struct net {
     bool (*load_users)(void *context, char *message);
     /* NULL unless the node runs as redis-server. Makes temporary data permanent, or @message says why it cannot. */
     bool (*save)(void *context, char *message);
-    /* Likewise. Stops the node. The client sees the end of @connection only when the process has exited. */
+    /* Likewise. Stops the node. The client sees the end of @connection (may be NULL) only at exit. */
     void (*shutdown)(void *context, void *connection, bool is_nosave);
     /* NULL: nobody knows. */
     void (*process)(void *context, struct net_process *process);

@@ -1,0 +1,260 @@
+#!/usr/bin/env python3
+"""redis-server mode, and what it shares with kvnode: the Unix socket and the default name."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+
+import harness
+from certs import Certs
+from harness import Client, Cluster, Lost, ReplyError, Unsent, free_port, wait_until
+from redis_mode import READY, Case, UnixClient
+
+NO_SAVE = ("--save", "")
+
+
+class Configuration(Case):
+    def test_version_help_and_errors(self):
+        self.assertRegex(self.run_program("-v").stdout, r"^Redis server v=7\.4\.\d+ sha=")
+        self.assertIn("Usage: redis-server", self.run_program("--help").stdout)
+        self.assertIn("standard input: line 2: unknown directive 'prot'", self.run_program("-", stdin="\nprot 1").stderr)
+        (self.dir / "loop.conf").write_text("include loop.conf")
+        self.assert_rejected("include itself", file="loop.conf")
+        self.assert_rejected("cannot open missing.conf", "--include", "missing.conf")
+        self.assert_rejected("dir: cannot enter", "--dir", "missing")
+        self.assert_rejected("dir: cannot enter", "--dir", "missing", "--dir", ".")
+        self.assert_rejected("logfile: cannot open", "--logfile", "missing/log")
+        self.assert_rejected("maxmemory-policy", "--maxmemory-policy", "lru")
+        self.assert_rejected("user directives", "--user", "a", "+nonsense")
+        self.assert_rejected("KVNODE_PEER", KVNODE_PEER="127.0.0.1:0")
+        self.assertEqual(os.listdir(self.dir), ["loop.conf"])
+
+    def test_daemon_with_file_includes_stdin_and_flags(self):
+        (self.dir / "sub").mkdir()
+        (self.dir / "sub/1.conf").write_text("databases 2\ntimeout 50")
+        (self.dir / "sub/2.conf").write_text("databases 3", encoding="utf-16")
+        (self.dir / "redis.conf").write_text("\ufeffbind 127.0.0.1\r\ndatabases 1\r\ndir sub\r\ninclude *.conf\r\ntimeout 60\r\n"
+                                             "maxclients 10\r\ndaemonize yes\r\nlogfile log\r\nhz 5", encoding="utf-8")
+        server, pid = self.daemonize("redis.conf", "--slowlog-max-len", 7, stdin="maxclients 20\nslowlog-max-len 6")
+        expected = {"databases": 3, "timeout": 60, "maxclients": 20, "slowlog-max-len": 7, "port": server.port,
+                    "dir": self.dir / "sub", "peer": "off", "http": "off"}
+        for name, value in expected.items():
+            self.assertEqual(server.call("CONFIG", "GET", name), [name.encode(), str(value).encode()])
+        info = server.call("INFO", "server").decode().split()
+        self.assertLessEqual({f"process_id:{pid}", f"tcp_port:{server.port}"}, set(info))
+        self.assertRegex((self.dir / "sub/log").read_text(), f"(?s)ignored directives: hz\n.*{READY}")
+        failed = self.run_program("redis.conf", "--port", 0, "--unixsocket", "log", "--pidfile", "../pid")
+        self.assertEqual((failed.returncode, "not a socket" in failed.stderr), (1, True))
+        self.assertEqual(int((self.dir / "pid").read_text()), pid)
+        server.shutdown()
+        self.assertFalse((self.dir / "pid").exists())
+
+    def test_systemd_is_notified_and_nothing_forks(self):
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+            manager.bind(str(self.top / "notify"))
+            manager.settimeout(20)
+            server = self.start("--supervised", "auto", "--daemonize", "yes", NOTIFY_SOCKET=str(self.top / "notify"))
+            self.assertIn(b"READY=1", manager.recv(200))
+            server.stop()
+
+    def test_the_configuration_wins_at_each_start(self):
+        server = self.start("--maxmemory", "200k", "--maxmemory-policy", "allkeys-lru", "--notify-keyspace-events", "Ex")
+        self.assertEqual(server.call("CONFIG", "GET", "maxmemory")[1], b"200000")
+        self.assertEqual(server.call("CONFIG", "GET", "notify-keyspace-events")[1], b"xE")
+        for i in range(30):
+            server.call("SET", i, os.urandom(20000))
+        wait_until("keys are evicted", lambda: server.call("DBSIZE") <= 10)
+        server.call("CONFIG", "SET", "timeout", 99)
+        server.stop()
+        server = self.start(port=server.port)
+        self.assertEqual([server.call("CONFIG", "GET", name)[1] for name in ("maxmemory", "timeout")], [b"0", b"0"])
+
+
+class Access(Case):
+    def test_users_and_the_permission_to_shut_down(self):
+        server = self.start("--requirepass", "'a secret'", "--user", "app", "on", ">secret", "~*", "+@all", "-@admin",
+                            "--unixsocket", "s", "--audit", "log")
+        with open(f"/proc/{server.process.pid}/cmdline", "rb") as file:
+            self.assertNotIn(b"secret", file.read())
+        server.process.send_signal(signal.SIGHUP)
+        wait_until("the users are reloaded", lambda: "SIGHUP" in server.log.read_text())
+        with UnixClient(self.dir / "s") as client:
+            self.assertRaisesRegex(ReplyError, "NOAUTH", client.call, "SHUTDOWN")
+            client.call("AUTH", "app", "secret")
+            self.assertRaisesRegex(ReplyError, "NOPERM", client.call, "SHUTDOWN")
+            client.call("AUTH", "'a secret'")
+            self.assertRaises(Lost, client.call, "SHUTDOWN", "now", "FORCE")
+        server.wait_exit()
+        self.assertRegex(server.log.read_text(), '(?i)shutdown.*"ok"')
+        self.assertFalse((self.dir / "s").exists())
+
+    def test_tls_on_several_addresses(self):
+        certs, port = Certs("node1"), free_port()
+        files = [word for name, path in certs.for_clients("node1").items() for word in ("--" + name, path)]
+        self.start("--tls-port", port, *files, "--bind", "127.0.0.2", "127.0.0.1", port=0)
+        with self.assertRaises((Lost, Unsent)), Client(port, tls=certs.context()) as client:
+            client.call("PING")
+        self.assertRaises(Unsent, Client, port, host="127.0.0.3")
+        with Client(port, tls=certs.context(certs / "node1")) as client:
+            client.call("CONFIG", "SET", "handshake-timeout", 200)
+        with Client(port, 4, host="127.0.0.2") as silent:
+            self.assertEqual(silent.socket.recv(1), b"")
+
+    def test_protected_mode(self):
+        self.prefix = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && ip address add 192.0.2.1 dev lo && exec "$@"', "-"]
+        if subprocess.run([*self.prefix, "true"], capture_output=True, check=False).returncode != 0:
+            self.skipTest("needs network namespaces")
+
+        def ping(server, host):
+            script = f"import socket; s = socket.create_connection({(host, server.port)}); s.send(b'PING\\n'); print(s.recv(99))"
+            return subprocess.check_output(["nsenter", "-t", str(server.process.pid), "-U", "-n", "--preserve-credentials",
+                                            sys.executable, "-c", script], text=True, timeout=30)
+
+        server = self.start(bind=())
+        self.assertIn("PONG", ping(server, "127.0.0.1"))
+        self.assertIn("DENIED", ping(server, "192.0.2.1"))
+        self.assertIn("PONG", ping(self.start(bind=(), KVNODE_INSECURE="yes"), "192.0.2.1"))
+        self.assertIn("DENIED", ping(self.start("--protected-mode", "yes", bind=(), KVNODE_INSECURE="yes"), "192.0.2.1"))
+        self.assertIn("PONG", ping(self.start("--protected-mode", "no", "--bind", "-192.0.2.2", "192.0.2.1"), "192.0.2.1"))
+        self.assert_rejected("not an address of this machine", "--bind", "127.0.0.1", "192.0.2.2")
+        self.assert_rejected("http without TLS", "--http", ":8379")
+
+
+class Shutdown(Case):
+    def test_errors_and_pipelines(self):
+        server = self.start()
+        self.assertRaisesRegex(ReplyError, "No shutdown in progress", server.call, "SHUTDOWN", "ABORT")
+        for flags in ("SAVE NOSAVE", "ABORT NOW", "LATER"):
+            self.assertRaisesRegex(ReplyError, "syntax", server.call, "SHUTDOWN", *flags.split())
+        self.assertRaisesRegex(ReplyError, "not allowed", server.call, "EVAL", "redis.call('shutdown')", 0)
+        with Client(server.port, 20) as client:
+            self.assertIsInstance(client.pipeline([("MULTI",), ("SHUTDOWN",), ("EXEC",)])[1], ReplyError)
+            client.send_raw(b"SET a 1\r\nSHUTDOWN NOSAVE\r\nSET a 2\r\n")
+            self.assertEqual(client.read(), "OK")
+            self.assertRaises(Lost, client.read)
+        server.wait_exit()
+        self.assertEqual(self.start(port=server.port).call("GET", "a"), b"1")
+
+    def test_busy_clients_do_not_prevent_it(self):
+        server = self.start(*NO_SAVE, "--io-threads", 2)
+        with Client(server.port) as blocked, Client(server.port) as looping:
+            blocked.send("BLPOP", "list", 0)
+            looping.send("EVAL", "redis.log(redis.LOG_WARNING, 'looping') while true do end", 0)
+            wait_until("the script runs", lambda: "looping" in server.log.read_text())
+            server.shutdown("NOSAVE")
+        self.assertEqual(os.listdir(self.dir), [])
+        server.wait_exit()
+
+
+class Data(Case):
+    def test_servers_share_a_directory_and_find_their_data(self):
+        servers = [self.spawn() for _ in range(3)]
+        for server in servers:
+            server.wait().call("SET", "port", server.port)
+        self.assert_rejected("already in use", *NO_SAVE, port=servers[0].port)
+        servers[0].stop()
+        servers[1].kill()
+        servers[2].shutdown()
+        for server in [self.spawn(port=old.port) for old in reversed(servers)]:
+            self.assertEqual(int(server.wait().call("GET", "port")), server.port)
+
+    def test_a_new_port_starts_from_a_copy_of_what_was_saved(self):
+        (self.top / "key").write_text(os.urandom(32).hex())
+        (self.top / "key").chmod(0o600)
+        key = ("--encryption-key-file", self.top / "key")
+        first = self.start(*key, "--name", "first")
+        first.call("SET", "a", 1)
+        first.shutdown()
+        self.assert_rejected("encryption-key-file")
+        self.assertEqual(os.listdir(self.dir / "flashkv-data"), [f"dump.rdb@{first.port}"])
+        self.assertEqual(self.start("--dbfilename", "other.rdb").call("DBSIZE"), 0)
+        second = self.start(*key, "--appendonly", "yes")
+        self.assertEqual(second.call("INCR", "a"), 2)
+        second.kill()
+        self.assertEqual(self.start(*key).call("GET", "a"), b"2")
+        self.assertEqual(self.start(*key, port=first.port).call("GET", "a"), b"1")
+
+    def test_without_persistence_nothing_remains(self):
+        killed = self.start(*NO_SAVE)
+        killed.call("SET", "a", 1)
+        killed.kill()
+        killed = self.start(*NO_SAVE, port=killed.port)
+        self.assertEqual(killed.call("INCR", "a"), 1)
+        killed.kill()
+        self.start(*NO_SAVE).stop()
+        self.assertEqual(os.listdir(self.dir), [])
+
+    def test_without_persistence_only_a_save_changes_kept_data(self):
+        server = self.start(*NO_SAVE)
+        server.call("SET", "a", 1)
+        server.shutdown("SAVE")
+        for save, value in (("PING", 2), ("SAVE", 2), ("BGSAVE", 3), ("FLUSHALL", 4)):
+            server = self.start(*NO_SAVE, port=server.port)
+            self.assertEqual(server.call("INCR", "a"), value)
+            server.call(save)
+            server.kill()
+        self.assertEqual(self.start(port=server.port).call("GET", "a"), b"3")
+
+    def test_persistence_is_never_promised_for_temporary_data(self):
+        server = self.start(*NO_SAVE)
+        self.assertRaises(ReplyError, server.call, "CONFIG", "SET", "appendonly", "yes")
+        self.assertRaises(ReplyError, server.call, "CONFIG", "SET", "save", "60 1")
+
+    def test_read_only_directory(self):
+        self.drop_privileges()
+        (self.dir / "locked").mkdir(0o555)
+        self.assert_rejected("writable directory", "--dir", "locked")
+        server = self.start("--dir", "locked", *NO_SAVE, TMPDIR=str(self.dir))
+        self.assertRaisesRegex(ReplyError, "not writable", server.call, "SAVE")
+        self.assertRaisesRegex(ReplyError, "Errors trying to SHUTDOWN", server.call, "SHUTDOWN", "SAVE")
+        server.shutdown("SAVE", "FORCE")
+        self.assertEqual(os.listdir(self.dir), ["locked"])
+
+    def test_no_empty_start_beside_the_files_of_redis(self):
+        (self.dir / "appendonlydir").mkdir()
+        for name in ("appendonlydir/appendonly.aof.manifest", "appendonly.aof", "dump.rdb"):
+            (self.dir / name).write_text("data")
+            self.assert_rejected(f"Redis' {name},.*kvctl import")
+        self.assert_rejected("dump.rdb", *NO_SAVE)
+        self.start("--ignore-redis-files", "yes").shutdown("SAVE")
+        self.assertIn("dump.rdb is neither loaded", self.start().log.read_text())
+        self.assertEqual((self.dir / "dump.rdb").read_text(), "data")
+
+    def test_a_named_data_directory_is_neither_deleted_nor_overlooked(self):
+        server = self.start("--data", "data", *NO_SAVE)
+        server.call("SET", "a", 1)
+        server.stop()
+        self.assert_rejected("--data ./data")
+        self.assertEqual(self.start("--data", "data").call("GET", "a"), b"1")
+
+
+class Kvnode(Case):
+    def test_unix_socket_beside_tls_and_the_stored_name(self):
+        path = self.dir / "s"
+        with Certs("node1").cluster(1, unixsocket=path, unixsocketperm="660") as cluster:
+            node = cluster.nodes[0]
+            self.assertEqual(path.stat().st_mode & 0o777, 0o660)
+            self.assert_rejected("already in use", "--unixsocket", path)
+            node.kill()
+            node.start({"name": None}).wait_serving()
+            with UnixClient(path) as client:
+                self.assertEqual(client.call("CONFIG", "GET", "name")[1], b"node1")
+                client.call("CONFIG", "SET", "allow-plain-peers", "yes")
+                self.assertIn(f"addr={path}:0 ".encode(), client.call("CLIENT", "INFO"))
+                self.assertRaisesRegex(ReplyError, "SIGTERM", client.call, "SHUTDOWN")
+            node.terminate()
+            self.assertFalse(path.exists())
+
+    def test_unix_socket_with_io_threads_and_shards(self):
+        with Cluster(1, unixsocket=self.dir / "s", io_threads=2) as cluster, UnixClient(self.dir / "s") as client:
+            cluster.kvctl("shard", "add").check_returncode()
+            cluster.kvctl("database", "move", "0", "1").check_returncode()
+            self.assertEqual([client.call("INCR", "a") for _ in range(200)], list(range(1, 201)))
+            value = os.urandom(1 << 20)
+            self.assertEqual(client.pipeline([("SET", "b", value), ("GET", "b"), ("GET", "b")]), ["OK", value, value])
+
+
+if __name__ == "__main__":
+    harness.main()
