@@ -60,9 +60,10 @@ static void disable_dumps(void *context)
 
 static void protect_secret_options(const struct config *config)
 {
-    const char *const secrets[] = {config->requirepass,   config->acl_file,
-                                   config->join_password, config->http_password,
-                                   config->tls_key_file,  config->peer_key_file};
+    const char *const secrets[] = {config->requirepass,        config->acl_file,
+                                   config->join_password,      config->http_password,
+                                   config->tls_key_file,       config->peer_key_file,
+                                   config->encryption_key_file};
     for (uint32_t i = 0; i < sizeof secrets / sizeof secrets[0]; i++) {
         if (secrets[i][0] != 0) disable_dumps(NULL);
     }
