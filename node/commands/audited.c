@@ -109,7 +109,8 @@ void audited_note(struct core *core, const struct session *session, const struct
 {
     const struct command *command = core->net->audit_log != NULL ? command_find_trusted(args[0])
                                                                  : NULL;
-    struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
+    /* SHUTDOWN succeeds without a reply. */
+    struct slice outcome = slice_text(reply.size == 0 && !session->closing ? "forwarded" : "ok");
     if (command == NULL || !has_event(command, args, count)) return;
     if (slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
     if (reply.size > 0 && reply.data[0] == '-') {

@@ -44,7 +44,7 @@ static const struct {
      "append* aof-* auto-aof-* no-appendfsync-on-rewrite rdb* save stop-writes-on-bgsave-error"},
     {"a replicated setting: use CONFIG SET on the running cluster; see also max-index-memory",
      "maxmemory maxmemory-policy"},
-    {"a replicated setting: use CONFIG SET on the running cluster", "hnsw"},
+    {"a replicated setting: use CONFIG SET on the running cluster", "hnsw client-scope"},
     {"not supported: only maxmemory and maxmemory-policy control eviction", "maxmemory-*"},
     {"use log-level", "loglevel"},
     {"not supported: the log goes to standard error", "logfile syslog-* log-outputs"},
