@@ -57,7 +57,6 @@ static void put_member(struct eval *eval, const struct peer *peer, uint64_t offs
 void cmd_role(struct eval *eval)
 {
     struct core *core = eval->core;
-    const struct replica *replica = core->shard->replica;
     const struct peer *leader = peers_find(core->peers, role_master(core, eval->session));
     const uint64_t applied = store_applied_index(core->shard->store);
     if (role_is_replica(core, eval->session)) {
@@ -73,16 +72,14 @@ void cmd_role(struct eval *eval)
         resp_put_int(eval->out, (int64_t)applied);
         return;
     }
-    const bool leads = replica_role(replica) == REPLICA_LEADER;
-    uint32_t known = 0;
-    for (uint32_t i = 0; leads && i < core->peers->count; i++)
-        known += core->peers->list[i].is_known;
+    const uint32_t places = role_replicas(core, eval->session);
     resp_put_array(eval->out, 3);
     resp_put_text(eval->out, "master");
     resp_put_int(eval->out, (int64_t)applied);
-    resp_put_array(eval->out, known);
-    for (uint32_t i = 0; known > 0 && i < core->peers->count; i++) {
+    resp_put_array(eval->out, (uint64_t)__builtin_popcount(places));
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct peer *peer = &core->peers->list[i];
-        if (peer->is_known) put_member(eval, peer, replica_match(replica, peer->identity.node_id));
+        if ((places >> i & 1) != 0)
+            put_member(eval, peer, role_replica_offset(core, peer->identity.node_id));
     }
 }
