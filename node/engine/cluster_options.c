@@ -13,7 +13,7 @@
 #define VERSION_SIZE 8u
 #define SAME_NAME(text) .name = (text), .node_option = (text)
 
-enum { ROW_HNSW, ROW_CLIENT_SCOPE };
+enum { ROW_HNSW, ROW_CLIENT_SCOPE, ROW_EVENTS };
 
 static const struct cluster_option table[] = {
     [ROW_HNSW] = {.name = "hnsw",
@@ -21,12 +21,12 @@ static const struct cluster_option table[] = {
                   .choices = {"exact", "approximate"},
                   .level = WIRE_LEVEL_CHUNKS},
     [ROW_CLIENT_SCOPE] = {.name = "client-scope", .choices = {"node", "cluster"}},
+    [ROW_EVENTS] = {SAME_NAME("notify-keyspace-events")},
     {.name = "maxmemory", .kind = CLUSTER_OPTION_MAXMEMORY, .level = WIRE_LEVEL_LARGE},
     {.name = "maxmemory-policy", .kind = CLUSTER_OPTION_POLICY, .level = WIRE_LEVEL_LARGE},
     {.name = "maxclients", .node_option = "max-connections", .unit = 1},
     {.name = "timeout", .node_option = "idle-timeout", .unit = 1000},
     {SAME_NAME("latency-monitor-threshold")},
-    {SAME_NAME("notify-keyspace-events")},
     {SAME_NAME("slowlog-log-slower-than")},
     {SAME_NAME("slowlog-max-len")},
     {SAME_NAME("stream-node-max-entries")},
@@ -193,6 +193,10 @@ struct cluster_value cluster_options_read(const struct config *config, uint32_t 
     struct cluster_value value = {0};
     struct buf text = {0};
     if (table[at].node_option != NULL) config_get(config, table[at].node_option, &text);
+    /* As in Redis, CONFIG GET omits the flag n after A, although A does not include it. */
+    if (at == ROW_EVENTS && (config->notify_events & CONFIG_EVENT_NEW) != 0 &&
+        memchr(text.data, 'n', text.size) == NULL)
+        buf_u8(&text, 'n');
     CHECK(text.size < sizeof value.text);
     if (text.size > 0) memcpy(value.text, text.data, text.size);
     buf_close(&text);

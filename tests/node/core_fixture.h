@@ -181,6 +181,13 @@ static inline void fixture_close(struct fixture *fixture)
     sim_disk_close(&fixture->disk);
 }
 
+/* Lets a test name the client by a small number. */
+static inline void fixture_shorten_id(struct core *core, struct session *session)
+{
+    client_id_unregister(core, session);
+    client_id_register(core, session, session->id);
+}
+
 static inline struct fixture_client *fixture_client(struct fixture *fixture, int at)
 {
     struct fixture_client *client = &fixture->clients[at];
@@ -188,10 +195,7 @@ static inline struct fixture_client *fixture_client(struct fixture *fixture, int
         client->is_closed = false;
         client->session = core_client_open(fixture->core, client, CLIENT_MODE_STANDALONE,
                                            "127.0.0.1:1");
-        if (client->session == NULL) return client;
-        /* Tests name clients by small numbers. */
-        client_id_unregister(fixture->core, client->session);
-        client_id_register(fixture->core, client->session, client->session->id);
+        if (client->session != NULL) fixture_shorten_id(fixture->core, client->session);
     }
     return client;
 }

@@ -23,6 +23,7 @@ static inline void stage_open(struct stage *stage, int node)
         struct core *core = stage->trio.members[node].core;
         client->take_max = UINT64_MAX;
         client->session = core_client_open(core, client, CLIENT_MODE_STANDALONE, "127.0.0.1:1");
+        fixture_shorten_id(core, client->session);
         core->config->park_ms = 5000; /* Node 1 may take two seconds to stand. */
     }
 }

@@ -282,3 +282,21 @@ TEST(cmd_config, a_reset_is_in_force_for_the_first_command)
     }
     fixture_close(&fixture);
 }
+
+TEST(cmd_config, every_combination_of_event_flags_is_replicated_exactly)
+{
+    static const char letters[] = "KEg$lshzxetdnm";
+    static struct config config;
+    const uint32_t at = cluster_options_find(slice_text("notify-keyspace-events"));
+    for (uint32_t mask = 0; mask < 1u << strlen(letters); mask++) {
+        char text[sizeof letters] = "";
+        uint32_t events = 0;
+        for (uint32_t i = 0; letters[i] != 0; i++) {
+            if ((mask >> i & 1) != 0) text[strlen(text)] = letters[i];
+        }
+        EXPECT_TRUE(config_events(slice_text(text), &config.notify_events));
+        const struct cluster_value value = cluster_options_read(&config, at);
+        EXPECT_TRUE(config_events(slice_text(value.text), &events));
+        EXPECT_EQ(events, config.notify_events);
+    }
+}

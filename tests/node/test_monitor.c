@@ -199,7 +199,10 @@ static void open_slow(struct trio *trio)
         trio->members[at].net.clock_ns = tell_clock;
         commandstats_retime(trio->members[at].core->commandstats);
     }
-    (void)trio_ask(trio, 1, "SET k 0\r\nCONFIG SET slowlog-log-slower-than 0\r\n", 50);
+    (void)trio_ask(trio, 1, "SET k 0\r\n", 50);
+    struct config config = trio->members[1].config; /* CONFIG SET would change all nodes. */
+    config.slowlog_us = 0;
+    core_reload(trio->members[1].core, &config);
 }
 
 TEST(slowlog, a_forwarded_command_is_told_by_its_clients_node_with_address_name_and_trace)
@@ -219,7 +222,7 @@ TEST(slowlog, a_forwarded_command_is_told_by_its_clients_node_with_address_name_
     EXPECT_TRUE(strstr(six, "$4\r\nINCR\r\n$1\r\nk\r\n$3\r\ng:7\r\n$4\r\nshop\r\n") != NULL);
     EXPECT_TEXT(trio_ask(&trio, 0, "SLOWLOG LEN\r\n", 5), ":0\r\n");
     /* All are timed for it, though the leader would time one in 64. */
-    (void)trio_ask(&trio, 1, "CONFIG SET slowlog-max-len 999\r\nSLOWLOG RESET\r\n", 5);
+    (void)trio_ask(&trio, 1, "CONFIG SET slowlog-max-len 999\r\nSLOWLOG RESET\r\n", 50);
     for (int i = 0; i < 300; i++) say(&trio, 1, "GET k\r\n");
     (void)trio_ask(&trio, 1, "", 100);
     EXPECT_EQ(count_of(trio_ask(&trio, 1, "SLOWLOG GET -1\r\n", 5), "$3\r\nGET\r\n"), 300);

@@ -315,7 +315,7 @@ TEST(tracking, the_reply_to_another_connection_waits_for_the_invalidation)
         (void)trio_ask(&trio, 1, "GET a\r\n", 50);
         writer.session = core_client_open(core, &writer, CLIENT_MODE_STANDALONE, "127.0.0.1:2");
         (void)snprintf(line, sizeof line, "CLIENT TRACKING ON REDIRECT %llu\r\nGET a\r\n",
-                       (unsigned long long)trio.members[1].client.session->id);
+                       (unsigned long long)trio.members[1].client.session->client.id);
         if (redirects) core_client_bytes(core, writer.session, (const uint8_t *)line, strlen(line));
         trio_run(&trio, 50);
         writer.out.size = 0;
