@@ -167,7 +167,7 @@ static void report_flood(struct core *core, uint64_t commands, uint64_t forwarde
     (void)snprintf(advice, sizeof advice,
                    "If this load is unintended, stop the client. On this node, `CLIENT LIST` shows "
                    "its connections, and `CLIENT KILL ID %" PRIu64 "` closes %s.",
-                   client.session->id, client.session_count == 1 ? "it" : "one");
+                   client.session->client.id, client.session_count == 1 ? "it" : "one");
     doctor_observe(
         core, DOCTOR_FLOOD, delays_others ? FINDING_WARNING : FINDING_NOTE, NULL, 0, advice,
         "The client at %s sends %" PRIu64 " commands per second over %" PRIu64

@@ -15,6 +15,7 @@
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/peering.h"
 #include "node/replication/repair/integrity.h"
+#include "node/replication/role.h"
 #include "node/replication/skew.h"
 #include "node/server/acl/denials.h"
 #include "node/server/acl/login.h"
@@ -65,18 +66,18 @@
 
 /* ---- lists ---------------------------------------------------------------------------------------------------- */
 
-static void put_followers(struct core *core, struct buf *out)
+static void put_followers(const struct metrics *metrics, struct buf *out)
 {
-    const bool is_leader = replica_role(core->shard->replica) == REPLICA_LEADER;
+    struct core *core = metrics->core;
+    const uint32_t places = role_replicas(core, metrics->session);
     uint32_t count = 0;
-    for (uint32_t i = 0; is_leader && i < core->peers->count; i++) {
+    for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct peer *peer = &core->peers->list[i];
         struct config_address client = {0};
-        if (!peer->is_known || !peer->is_connected) continue;
+        if ((places >> i & 1) == 0) continue;
         (void)config_parse_address(status_client(&peer->identity, false), &client);
         buf_printf(out, "slave%u:ip=%s,port=%u,state=online,offset=%" PRIu64 "\r\n", count++,
-                   client.host, client.port,
-                   replica_match(core->shard->replica, peer->identity.node_id));
+                   client.host, client.port, role_replica_offset(core, peer->identity.node_id));
     }
 }
 
@@ -535,10 +536,11 @@ static const struct metric replication[] = {
     {TEXT(.info = "role", NODE(redis_role),
           .help = "`master`, except that a follower reports `slave` to Redis Cluster clients "
                   "and to Valkey GLIDE clients that also connect to the leader.")},
-    {GAUGE(.info = "connected_slaves", NODE(followers), .help = "Members connected to this leader.",
-           .act = "If below the number of other members, find the unreachable member")},
-    {LIST(.info = "slave*", .list = put_followers,
-          .help = "One line per connected member: its client address and replicated log index.")},
+    {GAUGE(.info = "connected_slaves", NODE(followers),
+           .help = "Replicas that `WAIT` can reach in every shard.",
+           .act = "If it falls, find the unreachable member")},
+    {LIST(.info = "slave*", .client_list = put_followers,
+          .help = "One line per such replica: its client address and replicated log index.")},
     {TEXT(.info = "master_host", NODE(master_host),
           .help = "Client address of the leader. This field and the next four appear only if "
                   "`role` is `slave`.")},
