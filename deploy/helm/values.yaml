@@ -41,6 +41,11 @@ users:
 # true makes the three secrets optional. Without them, anyone who can reach a port has full access to the data.
 insecure: false
 
+encryption:
+  # Encrypts the volumes. The key `key` of this secret holds the master key (the option encryption-key-file). For a
+  # release that has data, see "Encryption at rest" in docs/operating/kubernetes.md first.
+  secret: ""
+
 storage:
   size: 10Gi
   className: "" # the default class. It must honour fsync: no in-memory or network file system
@@ -64,6 +69,7 @@ backup:
   enabled: false
   keep: 7d # how far back a restore can go; "" keeps everything
   recipient: "" # public keys (age1...) that encrypt the archive, separated by commas
+  plaintext: false # true allows an archive without a recipient although the volumes are encrypted
   s3:
     url: "" # s3://BUCKET/PREFIX. Without it, the archive is file:///data/archive on a volume
     endpoint: "" # for stores other than Amazon S3

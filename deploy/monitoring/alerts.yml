@@ -456,6 +456,18 @@ groups:
             Do not restart the node: it may fail to start with these files. `kvctl status` shows the node, the file
             and the error. Fix the file, and the node reloads it.
 
+      - alert: FlashKVEncryptionKeyUpdateFailing
+        expr: |
+          group by (flashkv_cluster) (flashkv_encryption_key_update_failing == 1)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The encryption key file cannot be read or applied.
+          description: A node of {{ $labels.flashkv_cluster }} still depends on its previous master key.
+          action: >-
+            Keep the previous key, and do not restart the node: it may fail to start. `kvctl doctor` shows the node, and
+            its log has the error. Fix the file, and the node reloads it.
+
       # The backup alerts use the lowest value, because a lagging node has not applied the latest report.
       - alert: FlashKVArchiveStale
         expr: |

@@ -63,7 +63,7 @@ class Templates(unittest.TestCase):
             self.assertRegex(name, "^secret-[a-z0-9]+$")
 
     def test_insecure_with_the_values_of_an_older_chart(self):
-        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null,restore=null,recover=null,rbac=null,kvctl=null,firstMembers=3").stdout
+        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null,restore=null,recover=null,rbac=null,kvctl=null,encryption=null,firstMembers=3").stdout
         self.assertIn('/etc/flashkv/stop, "3600"', text)
         self.assertRegex(text, 'KVNODE_INSECURE\n +value: "yes"')
         self.assertEqual(3, text.count("scheme: HTTP }"))
@@ -82,6 +82,13 @@ class Templates(unittest.TestCase):
         self.assertIn('claimName: "mine"', text)
         self.assertNotIn("kind: PersistentVolumeClaim", text)
         self.assertNotIn("--keep", text)
+
+    def test_an_encrypted_cluster_has_a_plaintext_archive_only_on_request(self):
+        settings = "encryption.secret=mine,backup.enabled=true"
+        self.assertIn("set backup.recipient", self.render("--set", settings).stderr)
+        text = self.render("--set", f"{settings},backup.plaintext=true").stdout
+        self.assertIn("- --plaintext", text)
+        self.assertEqual(1, text.count('secretName: "mine"'), "only the nodes get the key")
 
     def test_shards_and_zones(self):
         self.assertNotRegex(self.render().stdout, "db-joined|db-shards|name: KVNODE_ZONE")
@@ -735,6 +742,34 @@ class Release(unittest.TestCase):
         self.control.call("POST", f"{self.machine.path}/secrets", secret)
         self.roll("users.secret=file,users.file=acl,users.admin=root")
         self.scale(4)
+
+    def test_volumes_are_encrypted_one_by_one_and_the_key_rotates(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+
+        def key_ids():
+            infos = b"".join(self.call(name, "INFO", "everything") or b"" for name in self.pods())
+            return re.findall(rb"encryption_key_id:([0-9a-f]{16})", infos)
+
+        old, new = (os.urandom(32).hex() for _ in range(2))
+        secret = {"metadata": {"name": "db-key"}, "stringData": {"key": old}}
+        self.control.call("POST", f"{self.machine.path}/secrets", secret)
+        self.machine.until("a write succeeds", lambda: self.call("db-0", "SET", "k", "converted") == "OK")
+        self.upgrade("encryption.secret=db-key")
+        for name in ("db-2", "db-1", "db-0"):
+            self.wait_log(name, "not encrypted")
+            self.machine.until("all members vote", lambda: list(self.roles().values()) == ["voter"] * 3)
+            self.control.call("DELETE", f"{self.machine.path}/persistentvolumeclaims/data-{name}")
+            self.control.call("DELETE", self.pods()[name].path)
+        self.wait_members(3)
+        before = key_ids()
+        self.assertEqual(3, len(before))
+
+        self.control.call("PUT", f"{self.machine.path}/secrets/db-key", {**secret, "stringData": {"key": f"{new}\n{old}\n"}})
+        for pod in self.pods().values():
+            pod.secrets()
+        self.machine.until("all use the new key", lambda: sum(one not in before for one in key_ids()) == 3)
+        self.assertEqual(b"converted", self.call("db-1", "GET", "k"))
 
     def test_backup_to_a_volume_with_tls_and_a_password(self):
         def archivers():

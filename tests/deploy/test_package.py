@@ -234,6 +234,8 @@ class Packages(unittest.TestCase):
         self.make_older(root)
         root.run("apt-get install ./packages/*.deb")
         shutil.copy(self.package("flashkv"), root.path + "/tmp/new.deb")
+        root.run("cd /etc/flashkv && openssl rand -hex 32 >master.key && chgrp flashkv master.key && chmod 640 master.key"
+                 " && echo encryption-key-file = $PWD/master.key >>kvnode.conf && echo OPTIONS=--plaintext >>backup.env")
         systemd = self.enterContext(Systemd(root))
         node, archiver = "kvnode", "flashkv-backup"
 
@@ -248,6 +250,7 @@ class Packages(unittest.TestCase):
 
         systemd.run(f"systemctl enable --now {node}")
         write("hello")
+        self.assertTrue(root.exists(DATA + "/keyring"))
         systemd.run(f"systemctl enable --now {archiver}")
         wait_until("the archive is current", lambda: archived.CURRENT in systemd.log(), 60)
         before = times("ActiveEnter")

@@ -204,7 +204,8 @@ class Tarball(unittest.TestCase):
         self.path("/etc/nsswitch.conf").write_text("hosts: resolve [!UNAVAIL=return] files\npasswd: resolve\n")
         self.path("/usr/lib/ssl/openssl.cnf").write_text(FIPS_ONLY)
         self.environment["LD_LIBRARY_PATH"] = "/other"
-        self.start("a", *self.tls("a"))
+        self.path("/key").write_text(os.urandom(32).hex())
+        self.start("a", *self.tls("a"), "--encryption-key-file", "/key")
         del self.environment["KVCTL_CACERT"]
         self.serve_s3(lambda _: s3.error(404, "NoSuchBucket"))
 

@@ -286,6 +286,13 @@ class Up(unittest.TestCase):
         for program in ("kvnode", "kvctl"):
             subprocess.run([f"{self.folder}/usr/local/bin/{program}", "--version"], check=True, stdout=subprocess.DEVNULL)
 
+    def test_the_encryption_key_is_kept_for_later_runs(self):
+        key = os.path.join(self.folder, "master.key")
+        subprocess.run(["openssl", "rand", "-out", key, "-hex", "32"], check=True)
+        self.up("--bin", harness.BIN, "--nodes", "1", *self.ports, "--", "--encryption-key-file", key)
+        self.up("--nodes", "2")
+        self.assertTrue(os.path.exists(os.path.join(self.dir, "node2", "data", "keyring")))
+
     def test_other_ports_are_refused(self):
         self.up("--nodes", "1", *self.ports)
         done = self.up("--client-port", str(self.port + 1), ok=False)

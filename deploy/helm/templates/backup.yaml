@@ -15,6 +15,9 @@
 {{- if and $backup.recipient (not (regexMatch "^\\s*(age1[a-z0-9]{58}[,\\s]*)+$" $backup.recipient)) }}
 {{- fail "backup.recipient must be a public key (age1...), as printed by `age-keygen -y`" }}
 {{- end }}
+{{- if and (.Values.encryption).secret (not (or $backup.recipient $backup.plaintext)) }}
+{{- fail "the volumes are encrypted, but the archive would not be: set backup.recipient, or backup.plaintext=true" }}
+{{- end }}
 {{- $selector := dict "app.kubernetes.io/name" "flashkv" "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/component" "backup" }}
 apiVersion: apps/v1
 kind: Deployment
@@ -54,8 +57,10 @@ spec:
             {{- with dig "keep" "7d" $backup }}
             - {{ print "--keep=" . | quote }}
             {{- end }}
-            {{- with $backup.recipient }}
-            - {{ print "--recipient=" . | quote }}
+            {{- if $backup.recipient }}
+            - {{ print "--recipient=" $backup.recipient | quote }}
+            {{- else if $backup.plaintext }}
+            - --plaintext
             {{- end }}
           env:
             {{- include "flashkv.environment" . | nindent 12 }}

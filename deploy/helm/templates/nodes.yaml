@@ -4,7 +4,7 @@
 {{- include "flashkv.checkCertificates" . }}
 {{- define "flashkv.podTemplate" }}
 {{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" "insecure" }}
-{{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret }}
+{{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret "encryption" (.Values.encryption).secret }}
 {{- if not (or .Values.insecure (and $secrets.tls $secrets.peers $secrets.users)) }}
 {{- fail "set tls.secret, tls.peerSecret and users.secret (docs/operating/kubernetes.md), or --set insecure=true to run without TLS or passwords" }}
 {{- end }}
@@ -29,6 +29,9 @@
 {{- end }}
 {{- if $secrets.peers }}
 {{- $own = merge $own (dict "peer-cert-file" "/secrets/peers/$(KVNODE_NAME)-peer.crt" "peer-key-file" "/secrets/peers/$(KVNODE_NAME)-peer.key" "peer-ca-cert-file" "/secrets/peers/peer-ca.crt") }}
+{{- end }}
+{{- if $secrets.encryption }}
+{{- $own = merge $own (dict "encryption-key-file" "/secrets/encryption/key") }}
 {{- end }}
 {{- if $secrets.users }}
 {{- $reserved = concat $reserved (list "requirepass" "aclfile" "join-user" "join-password") }}
