@@ -1,5 +1,7 @@
 #include "tests/test.h"
 
+#include <stdio.h>
+
 #include "node/server/config/redis_conf.h"
 #include "storage/base/input.h"
 
