@@ -140,13 +140,14 @@ static enum err wrapper_read_now(void *context, disk_file file, uint64_t offset,
 {
     struct wrapper *wrapper = context;
     const struct disk *inner = &wrapper->inner;
-    const struct open_file open = file_of(wrapper, file);
-    const struct data_key *key = open.file.key;
-    if (open.is_exempt) return inner->read_now(inner->context, file, offset, data, size);
+    /* No lock: other threads open files only while this one waits for them in share(). */
+    const struct open_file *open = item_at(&wrapper->files, (uint64_t)file, sizeof *open);
+    const struct data_key *key = open->file.key;
+    if (open->is_exempt) return inner->read_now(inner->context, file, offset, data, size);
     if (key == NULL) return ERR_AGAIN;
     struct sector_cipher *cipher = item_at(&wrapper->ciphers, key->number, sizeof *cipher);
     if (cipher->data == NULL) sector_cipher_init(cipher, key->secret, CIPHER_DECRYPT);
-    return encrypted_file_read(&open.file, cipher, inner->read_now, offset, data, size);
+    return encrypted_file_read(&open->file, cipher, inner->read_now, offset, data, size);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */

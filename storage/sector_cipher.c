@@ -76,6 +76,18 @@ static cipher_block skip_masks(cipher_block mask, uint64_t count)
     return (mask << count) ^ (cipher_block) { top ^ top << 1 ^ top << 2 ^ top << 7, carries[0] };
 }
 
+/* Computes the @masks of @count blocks of one sector, and XORs them with @data into @blocks. */
+static void mask_blocks(cipher_block mask, const uint8_t *data, uint64_t count, cipher_block *masks,
+                        cipher_block *blocks)
+{
+#pragma GCC unroll 2
+    for (uint64_t i = 0; i < count; i++) {
+        masks[i] = mask;
+        blocks[i] = load(data + i * CIPHER_BLOCK_SIZE) ^ mask;
+        mask = next_mask(mask);
+    }
+}
+
 /* Handles @count blocks, from block number @first of the file on. They lie in at most BATCH_SECTORS sectors. */
 static void run_batch(struct sector_cipher *cipher, cipher_block nonce, uint64_t first,
                       uint8_t *data, uint64_t count)
@@ -83,23 +95,26 @@ static void run_batch(struct sector_cipher *cipher, cipher_block nonce, uint64_t
     cipher_block tweaks[BATCH_SECTORS];
     cipher_block masks[BATCH_BLOCKS];
     cipher_block blocks[BATCH_BLOCKS];
-    const uint64_t skipped = first % SECTOR_BLOCKS;
-    for (uint64_t i = 0; i < BATCH_SECTORS; i++)
+    uint64_t skipped = first % SECTOR_BLOCKS;
+    const uint64_t sector_count = align_up(skipped + count, SECTOR_BLOCKS) / SECTOR_BLOCKS;
+    for (uint64_t i = 0; i < sector_count; i++)
         tweaks[i] = nonce ^ (cipher_block) { first / SECTOR_BLOCKS + i, 0 };
-    run_aes(cipher->tweak, tweaks, align_up(skipped + count, SECTOR_BLOCKS) / SECTOR_BLOCKS);
+    run_aes(cipher->tweak, tweaks, sector_count);
 
-    cipher_block mask = skip_masks(tweaks[0], skipped);
-    for (uint64_t i = 0; i < count; i++) {
-        if ((skipped + i) % SECTOR_BLOCKS == 0) mask = tweaks[(skipped + i) / SECTOR_BLOCKS];
-        masks[i] = mask;
-        blocks[i] = load(data + i * CIPHER_BLOCK_SIZE) ^ mask;
-        mask = next_mask(mask);
+    for (uint64_t sector = 0, done = 0; done < count; sector++, skipped = 0) {
+        const uint64_t room = SECTOR_BLOCKS - skipped;
+        const uint64_t part = count - done < room ? count - done : room;
+        mask_blocks(skip_masks(tweaks[sector], skipped), data + done * CIPHER_BLOCK_SIZE, part,
+                    masks + done, blocks + done);
+        done += part;
     }
     run_aes(cipher->data, blocks, count);
 
-    const bool keeps_zeros = cipher->direction == CIPHER_DECRYPT;
+#pragma GCC unroll 2
     for (uint64_t i = 0; i < count; i++, data += CIPHER_BLOCK_SIZE) {
-        if (keeps_zeros && (get_u64(data) | get_u64(data + 8)) == 0) continue;
+        if (__builtin_expect(get_u64(data) == 0, 0) && get_u64(data + 8) == 0 &&
+            cipher->direction == CIPHER_DECRYPT)
+            continue;
         const cipher_block result = blocks[i] ^ masks[i];
         memcpy(data, &result, sizeof result);
     }
