@@ -28,6 +28,7 @@
 #include "node/transactions/multi/txn.h"
 #include "raft/lease.h"
 #include "storage/base/mem.h"
+#include "storage/keyring.h"
 #include "storage/store_changes.h"
 #include "storage/store_disk.h"
 #include "storage/store_snapshot.h"
@@ -130,6 +131,16 @@ static void collect_tls(const struct core_tls *tls, struct metrics_node *node)
     }
 }
 
+static void collect_encryption(const struct keyring *keyring, struct metrics_node *node)
+{
+    node->encryption_key_id = "";
+    if (keyring == NULL) return;
+    node->is_encrypted = true;
+    node->encryption_key_id = master_key_id_text(keyring->master_id, node->key_id_text);
+    node->data_key_count = keyring_count(keyring);
+    node->is_key_update_failing = keyring->is_update_failing;
+}
+
 static void collect_backups(const struct core *core, struct metrics_node *node)
 {
     STATIC_CHECK(BACKUP_STATUS_NONE == METRIC_UNKNOWN, "a missing backup has no age");
@@ -197,6 +208,7 @@ static void collect_node(struct metrics *metrics)
     collect_roles(core, metrics->session, is_tls, node);
     collect_tls(&core->tls, node);
     collect_backups(core, node);
+    collect_encryption(core->disk->keyring, node);
     char warning[ERR_MESSAGE_SIZE];
     node->is_open = users_are_open(core->users);
     node->is_insecure = exposure_warning(config, false, warning);

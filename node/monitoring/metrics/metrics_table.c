@@ -197,6 +197,7 @@ static const struct metric persistence[] = {
     {TEXT(.info = "rdb_last_bgsave_status", NODE(disk_status),
           .help = "Same as `aof_last_write_status`.")},
 #include "node/monitoring/metrics/metrics_backups.def"
+#include "node/monitoring/metrics/metrics_encryption.def"
     {GAUGE(.info = "log_first_index", NODE(first), .help = "Lowest retained log index.")},
     {GAUGE(.info = "log_last_index", NODE(last), .help = "Highest log index.")},
     {GAUGE(.info = "log_persisted_index", .metric = "persisted_index", NODE(persisted),
