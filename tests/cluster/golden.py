@@ -41,6 +41,7 @@ DOCUMENTS = {"doc:1": b'{"tag":"a"}', "doc:2": b'{"tag":"b","n":[%s1.5]}' % (b"1
 # Key to the offsets and bytes of its writes. The chunks are inline, on disk, compressed, empty and deleted.
 CHUNKED = {"text": [(0, b"golden " * 250), (1750, bytes(range(256)) * 7)], "zeros": [(5000, b"\0")],
            "bitmap": [(3, b"\x81"), (70_000, b"x"), (2 ** 29 - 1, b"\x01"), (70_000, b"\0")]}
+ENCRYPTED_VALUE = b"".join(b"%d," % number for number in range(500))
 
 
 def operations():
@@ -168,6 +169,10 @@ def write_search(path):
                 memory_limit="128mb", max_value="1mb")
 
 
+def write_encrypted(path):
+    write_twice(path, [("SET", "encrypted", ENCRYPTED_VALUE)], encryption_key_file=harness.TEST_KEY_FILE)
+
+
 def write_twice(path, commands, **options):
     """The effects of the commands: in database 0 compacted, in database 1 only logged."""
     with Cluster(1, **OPTIONS | options) as cluster:
@@ -252,7 +257,7 @@ def main():
     harness.BIN = os.path.abspath(sys.argv[1])
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
                "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
-               "search.tar.gz": write_search,
+               "search.tar.gz": write_search, "encrypted.tar.gz": write_encrypted,
                "readers.tar.gz": write_readers}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:

@@ -1,6 +1,6 @@
 /* power_writer.c - the real store on the real disk, for tests that cut the power under it.
  *
- *   power_writer DIR HISTORY SEED
+ *   [KEY_FILE=PATH] power_writer DIR HISTORY SEED
  *
  * HISTORY is what was acknowledged so far: u64 last index, u64 term, u64 vote, then a u32 term per entry. The
  * program opens DIR and judges it (tests/storage/crash_world.h): everything acknowledged must be there, nothing else
@@ -93,9 +93,10 @@ static bool take_unacknowledged(void)
 static bool open_world(const char *folder, const char *history, uint64_t seed)
 {
     char message[ERR_MESSAGE_SIZE] = "";
+    const char *key_file = getenv("KEY_FILE");
     world_init(&world, seed);
-    if (host_disk_open(&disk, folder, message) != OK || uv_loop_init(&loop) != 0 ||
-        host_disk_start(&disk, &loop, seed % 5 != 0) != OK) {
+    if (host_disk_open_node(&disk, folder, key_file != NULL ? key_file : "", message) != OK ||
+        uv_loop_init(&loop) != 0 || host_disk_start(&disk, &loop, seed % 5 != 0) != OK) {
         (void)snprintf(world.wrong, sizeof world.wrong, "%.255s", message);
         return false;
     }
@@ -176,6 +177,8 @@ static enum err run_out_of_order(void *context, struct disk_op *op)
     const uint64_t blocks = op->data.size / SEGMENT_BLOCK_SIZE;
     enum err err;
     if (op->lane != DISK_LANE_LOG || blocks < 2) return run_really(context, op);
+    if (op->prepare != NULL && !op->prepare(op)) return op->result;
+    op->prepare = NULL;
     const int handle = host_files_acquire(&disk.files, op->file, false, &err);
     if (handle < 0) return err;
     const uint64_t skip = (1 + op->offset / SEGMENT_BLOCK_SIZE % (blocks - 1)) * SEGMENT_BLOCK_SIZE;

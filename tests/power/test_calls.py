@@ -118,7 +118,8 @@ class EveryCall(unittest.TestCase):
 
     def run_once(self, action, countdown):
         """One life that ends at the call, and the one after it. False when there are not so many calls."""
-        with Cluster(1, start=False, **OPTIONS) as cluster:
+        encryption = {"encryption_key_file": harness.TEST_KEY_FILE} if (countdown // 2 + action) % 3 == 0 else {}
+        with Cluster(1, start=False, **OPTIONS, **encryption) as cluster:
             node = cluster.nodes[0]
             faults = faultio.Faults(node)
             faults.arm(self.CALLS, action, countdown)

@@ -63,7 +63,9 @@ class Power(unittest.TestCase):
             roots = [os.path.join(mount.path, f"n{number}") for number in range(3)]
             for root in roots:
                 os.mkdir(root)
-            with Cluster(data_root=roots, **SMALL) as cluster, Load(cluster.nodes, value_size=700) as load:
+            encrypted = {name: {"encryption-key-file": harness.TEST_KEY_FILE} for name in ("node1", "node2")}
+            with Cluster(data_root=roots, node_options=encrypted, **SMALL) as cluster, \
+                    Load(cluster.nodes, value_size=700) as load:
                 for round_ in range(6 if not harness.LONG else 200):
                     load.wait_ok(150)
                     self.cut_and_mount(mount, cluster.nodes, load)

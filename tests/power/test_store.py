@@ -28,8 +28,8 @@ ENTRIES_MAX = 1500
 class Writer:
     """One life of power_writer, and what it acknowledged in all of them."""
 
-    def __init__(self, mount, directory):
-        self.mount, self.directory = mount, directory
+    def __init__(self, mount, directory, key_file):
+        self.mount, self.directory, self.key_file = mount, directory, key_file
         self.terms, self.ballot = [], (0, 0)
         self.process, self.buffer = None, b""
         self.opened, self.torn, self.found, self.full = False, 0, 0, False
@@ -41,6 +41,7 @@ class Writer:
         folder = os.path.join(self.mount.path, "data")
         self.process = subprocess.Popen(
             [os.path.join(harness.BIN, "power_writer"), folder, file.name, str(seed)],
+            env={**os.environ, "KEY_FILE": self.key_file},
             stdout=subprocess.PIPE, stderr=open(os.path.join(self.directory, "errors"), "ab"))
 
     def read(self, seconds):
@@ -108,14 +109,14 @@ def cut_power(path):
 
 
 class Store(unittest.TestCase):
-    def cut_again_and_again(self, kind, cycles):
+    def cut_again_and_again(self, kind, cycles, key_file=""):
         generator = random.Random(kind)
         done = torn = found = entries = 0
         while done < cycles:
             folder = harness.work_directory(f"-power-{kind}")
             directory = harness.work_directory("-history")
             with Mount(folder, kind, 1 << 30) as mount:
-                writer = Writer(mount, directory)
+                writer = Writer(mount, directory, key_file)
                 while done < cycles and len(writer.terms) < ENTRIES_MAX:
                     writer.start(done + 1)
                     try:
@@ -148,6 +149,9 @@ class Store(unittest.TestCase):
 
     def test_u10_f02_power_cuts_on_xfs(self):
         self.cut_again_and_again("xfs", 1000 if harness.LONG else 50)
+
+    def test_u10_f02_power_cuts_under_encryption(self):
+        self.cut_again_and_again("ext4", 1000 if harness.LONG else 25, harness.TEST_KEY_FILE)
 
 
 if __name__ == "__main__":

@@ -69,10 +69,13 @@ void check_member_turn(struct sim *sim, const struct sim_node *node)
 /* The index of the newest change that the file `members` has, from the log or from another node. */
 static uint64_t noted_index(const struct sim_node *node)
 {
-    const struct slice file = sim_disk_file(&node->disk, ROSTER_FILE);
+    struct buf room = {0};
+    const struct slice file = sim_disk_plaintext(&node->disk, ROSTER_FILE, &room);
     struct roster roster = {0};
     uint64_t cluster_id = 0;
-    if (file.size == 0 || roster_decode(file, &cluster_id, &roster) != OK) return 0;
+    const bool is_valid = file.size > 0 && roster_decode(file, &cluster_id, &roster) == OK;
+    buf_close(&room);
+    if (!is_valid) return 0;
     const uint64_t index = roster.heard.index > roster.newest.index ? roster.heard.index
                                                                     : roster.newest.index;
     roster_close(&roster);

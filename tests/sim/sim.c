@@ -634,6 +634,7 @@ static struct sim_node *add_core(struct sim *sim)
     node->disk_at = UINT64_MAX;
     node->net = sim_net_of(node);
     sim_disk_init(&node->disk, sim_below(sim, ~0ull));
+    if (sim->options.encrypted && node->number != 1) sim_disk_encrypt(&node->disk);
     node->disk.latency_min = 50;
     node->disk.latency_max = sim->disk_latency_max;
     node->disk.cold_percent = 30;

@@ -131,6 +131,7 @@ struct sim_options {
     bool mixed;        /* The workload is that of mixed/mixed.h. */
     bool races;        /* Its variant of mixed/mixed_race.c. */
     bool leases;       /* Nodes use `reads = lease`. */
+    bool encrypted;    /* All nodes but the second encrypt their disks. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
     uint32_t clients;  /* 0: by seed */
     uint32_t verbose;

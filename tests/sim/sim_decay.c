@@ -126,7 +126,8 @@ static void each_group(struct sim_node *node, const char *name,
                                      void *context),
                        void *context)
 {
-    const struct slice file = sim_disk_file(&node->disk, name);
+    struct buf room = {0};
+    const struct slice file = sim_disk_plaintext(&node->disk, name, &room);
     uint64_t last = 0;
     for (uint64_t at = SEGMENT_BLOCK_SIZE; at + GROUP_HEADER_SIZE <= file.size;
          at += SEGMENT_BLOCK_SIZE) {
@@ -134,6 +135,7 @@ static void each_group(struct sim_node *node, const char *name,
         if (last != 0) visit(node, name, last, context);
         last = at;
     }
+    buf_close(&room);
 }
 
 /* A group of the log that is not sealed. */
@@ -173,9 +175,12 @@ static void each_unsealed(struct sim_node *node,
 static void rot_group(struct sim_node *node, const char *name, uint64_t offset)
 {
     struct sim *sim = node->sim;
-    const struct slice file = sim_disk_file(&node->disk, name);
+    struct buf room = {0};
+    const struct slice file = sim_disk_plaintext(&node->disk, name, &room);
     uint64_t size = get_u32(file.data + offset + GROUP_USED_AT);
     if (size < GROUP_HEADER_SIZE || size > file.size - offset) size = GROUP_HEADER_SIZE;
+    buf_close(&room);
+    offset += sim_disk_plaintext_offset(&node->disk, name);
     for (uint64_t i = 1 + sim_below(sim, 3); i > 0; i--) {
         sim_disk_flip(&node->disk, name, (offset + sim_below(sim, size)) * 8 + sim_below(sim, 8));
     }
@@ -202,7 +207,7 @@ static void lose_group(struct sim_node *node, const char *name, uint64_t offset)
     const bool is_whole = sim_chance(node->sim, 500);
     sim_note(node->sim, "n%u: the group at %" PRIu64 " of %s was never written", node->number + 1,
              offset, name);
-    sim_disk_spoil(&node->disk, name, offset,
+    sim_disk_spoil(&node->disk, name, sim_disk_plaintext_offset(&node->disk, name) + offset,
                    slice_of(zeros, is_whole ? SEGMENT_BLOCK_SIZE : SIM_DISK_SECTOR_SIZE));
     node->is_decayed = true;
     node->sim->counts.losses++;

@@ -5,6 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "storage/encrypted_disk.h"
 
 #define BLOCK_SIZE 4096u
 #define UNUSED_CHECKED 16384u                   /* bytes behind each write of the log */
@@ -160,6 +161,14 @@ static struct change change_of_op(const struct sim_disk *disk, const struct disk
     return change;
 }
 
+/* Runs the wrapper's part of @op, unless a stop has done so. False: that has completed it. */
+static bool prepare(struct disk_op *op)
+{
+    if (op->prepare != NULL && !op->prepare(op)) return false;
+    op->prepare = NULL;
+    return true;
+}
+
 /* ---- stop and crash ------------------------------------------------------------------------------- */
 
 /* Loses unsynced sectors and removals of @file, each on its own, with @chance of 16. */
@@ -186,8 +195,8 @@ static void stop_with(struct sim_disk *disk, bool power, const struct change *un
     disk->stop_in = 0;
     sim_image_copy(&disk->image, &disk->survivors);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
-        const struct disk_op *op = disk->lanes[i].first;
-        if (op == NULL || op->kind == DISK_READ) continue;
+        struct disk_op *op = disk->lanes[i].first;
+        if (op == NULL || op->kind == DISK_READ || !prepare(op)) continue;
         const struct change change = change_of_op(disk, op);
         change_tear(disk, &disk->survivors, &change);
     }
@@ -234,6 +243,9 @@ void sim_disk_crash(struct sim_disk *disk)
     disk->is_stopped = false;
     disk->handle_count = 0;
     memset(disk->lanes, 0, sizeof disk->lanes);
+    if (disk->disk.keyring == NULL) return;
+    encrypted_disk_unwrap(&disk->disk);
+    sim_disk_encrypt(disk);
 }
 
 /* Counts a change that is about to happen. @is_op: it stands in a lane, where the stop finds it. */
@@ -501,9 +513,10 @@ static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
     op->elapsed_us = op->sync_us =
         disk->latency_min; /* Enough to tell a slow disk from the others. */
     struct sim_file *made = NULL;
-    if (op->kind == DISK_READ) {
+    const bool is_pending = prepare(op);
+    if (is_pending && op->kind == DISK_READ) {
         op->result = read_op(disk, op);
-    } else {
+    } else if (is_pending) {
         const struct change change = change_of_op(disk, op);
         if (op->unused > 0 && !disk->is_spoiled) check_unused(change.file, op);
         op->result = change_run(disk, &change, true, &made);
@@ -599,7 +612,8 @@ void sim_disk_settle(struct sim_disk *disk)
 
 void sim_disk_init(struct sim_disk *disk, uint64_t seed)
 {
-    *disk = (struct sim_disk){.prng = prng_seed(seed), .capacity = UINT64_MAX};
+    *disk = (struct sim_disk){
+        .prng = prng_seed(seed), .key_prng = prng_seed(~seed), .capacity = UINT64_MAX};
     disk->disk = (struct disk){.context = disk,
                                .open = do_open,
                                .close = do_close,
@@ -620,8 +634,17 @@ void sim_disk_init(struct sim_disk *disk, uint64_t seed)
                                .wait = do_wait};
 }
 
+void sim_disk_encrypt(struct sim_disk *disk)
+{
+    disk->keyring.prng = &disk->key_prng;
+    keyring_add_ephemeral(&disk->keyring);
+    encrypted_disk_wrap(&disk->disk, &disk->keyring);
+}
+
 void sim_disk_close(struct sim_disk *disk)
 {
+    encrypted_disk_unwrap(&disk->disk);
+    keyring_close(&disk->keyring);
     sim_image_close(&disk->image);
     sim_image_close(&disk->survivors);
     mem_free(disk->handles);

@@ -27,6 +27,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
 #include "storage/disk.h"
+#include "storage/keyring.h"
 #include "tests/sim/sim_image.h"
 
 struct sim_handle {
@@ -43,6 +44,8 @@ struct sim_lane {
 struct sim_disk {
     struct disk disk; /* what the core is given */
     struct prng prng;
+    struct keyring keyring; /* Empty without encryption. */
+    struct prng key_prng;
     struct sim_image image;
     struct sim_image survivors; /* after a stop */
     bool is_stopped;
@@ -74,6 +77,8 @@ struct sim_disk {
 };
 
 void sim_disk_init(struct sim_disk *disk, uint64_t seed);
+/* Puts storage/encrypted_disk.h on top of the empty disk. Faults hit the ciphertext. Each crash adds a data key. */
+void sim_disk_encrypt(struct sim_disk *disk);
 void sim_disk_close(struct sim_disk *disk);
 
 /* ---- submitted operations ------------------------------------------------------------------------- */
@@ -100,6 +105,10 @@ void sim_disk_crash(struct sim_disk *disk);
 
 /* The content of a file as it is now, borrowed until the next change. Size 0 when there is none. */
 struct slice sim_disk_file(const struct sim_disk *disk, const char *name);
+/* sim_disk_plaintext.c: the same as the program reads it, in @room if it is encrypted. Empty if its header is lost. */
+struct slice sim_disk_plaintext(const struct sim_disk *disk, const char *name, struct buf *room);
+/* Where that begins in the file. All other functions here count the bytes as they are stored. */
+uint64_t sim_disk_plaintext_offset(const struct sim_disk *disk, const char *name);
 bool sim_disk_exists(const struct sim_disk *disk, const char *name);
 /* Inverts one bit; @bit counts from the lowest of the first byte. CHECKs that the file is that long. */
 void sim_disk_flip(struct sim_disk *disk, const char *name, uint64_t bit);

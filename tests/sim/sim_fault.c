@@ -271,6 +271,7 @@ static uint64_t data_end(struct slice file)
 static void choose_file(struct sim *sim, const struct sim_disk *disk, bool newest, struct buf *name)
 {
     struct buf names = {0};
+    struct buf room = {0};
     uint64_t count = 0;
     sim_disk_names(disk, &names);
     for (uint64_t i = 0; i < names.size; i++) count += names.data[i] == 0;
@@ -279,13 +280,15 @@ static void choose_file(struct sim *sim, const struct sim_disk *disk, bool newes
     for (; count > 0; count--) {
         const uint64_t size = strlen((const char *)start) + 1;
         const bool is_log = size > 4 && memcmp(start + size - 5, ".log", 4) == 0;
-        if (newest ? is_log && data_end(sim_disk_file(disk, (const char *)start)) > LOG_DATA_START
+        if (newest ? is_log && data_end(sim_disk_plaintext(disk, (const char *)start, &room)) >
+                                   LOG_DATA_START
                    : at-- == 0) {
             name->size = 0;
             buf_append(name, start, size);
         }
         start += size;
     }
+    buf_close(&room);
     buf_close(&names);
 }
 
@@ -326,15 +329,19 @@ static void rot_one(struct sim *sim)
     }
     struct buf name = {0};
     struct buf rotten = {0};
+    struct buf room = {0};
     sim_crash(sim, node->number, sim_chance(sim, 500));
     const bool newest = sim_chance(sim, 500);
     choose_file(sim, &node->disk, newest, &name);
     const char *path = (const char *)name.data;
     struct slice file = name.size > 0 ? sim_disk_file(&node->disk, path) : (struct slice){0};
-    if (file.size > 0 && !(sim->options.shards && is_tail_ambiguous(file))) {
+    if (file.size > 0 &&
+        !(sim->options.shards && is_tail_ambiguous(sim_disk_plaintext(&node->disk, path, &room)))) {
         /* Near the end of the newest data lies what no durable mark proves yet, near the start the headers. */
-        const uint64_t end = newest ? data_end(file) : file.size;
-        const uint64_t reach = end > 8192 && sim_chance(sim, 700) ? 8192 : end;
+        const uint64_t start = sim_disk_plaintext_offset(&node->disk, path);
+        const uint64_t end = newest ? start + data_end(sim_disk_plaintext(&node->disk, path, &room))
+                                    : file.size;
+        const uint64_t reach = end > start + 8192 && sim_chance(sim, 700) ? start + 8192 : end;
         const uint64_t at = newest ? end - reach + sim_below(sim, reach) : sim_below(sim, reach);
         const uint64_t bit = at * 8 + sim_below(sim, 8);
         sim_note(sim, "n%u: bit %" PRIu64 " of %s rots", node->number + 1, bit, path);
@@ -360,6 +367,7 @@ static void rot_one(struct sim *sim)
     }
     buf_close(&name);
     buf_close(&rotten);
+    buf_close(&room);
     if (node->core == NULL) sim_restart_later(sim, node->number, 1 + sim_below(sim, 300));
 }
 

@@ -1,10 +1,11 @@
 /* sim - random runs of whole clusters in virtual time, one per seed.
  *
  *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--large]
- *       [--shards] [--mixed] [--races] [--twice] [-v]
+ *       [--shards] [--mixed] [--races] [--encrypted] [--twice] [-v]
  *
  * With --mixed the workload is that of mixed/mixed.h, and each seed chooses its own features.
  * With --races it concentrates on reads that race with writes, and on demanding clients.
+ * With --encrypted each run has encrypted nodes, not only two of thirteen.
  * With --shards slots and replicas move in each run.
  * With --members nodes join and leave in each run. With --types each run has collections, not only two of seven.
  * With --jobs each run checks sliced work, not only one of seven. With --large each run has large transactions, not
@@ -60,11 +61,11 @@ static bool *flag_of(struct arguments *arguments, const char *name)
     const struct {
         const char *name;
         bool *value;
-    } flags[] = {{"--members", &options->members}, {"--shards", &options->shards},
-                 {"--types", &options->types},     {"--jobs", &options->jobs},
-                 {"--large", &options->large},     {"--leases", &options->leases},
-                 {"--mixed", &options->mixed},     {"--races", &options->races},
-                 {"--twice", &arguments->twice}};
+    } flags[] = {{"--members", &options->members},     {"--shards", &options->shards},
+                 {"--types", &options->types},         {"--jobs", &options->jobs},
+                 {"--large", &options->large},         {"--leases", &options->leases},
+                 {"--mixed", &options->mixed},         {"--races", &options->races},
+                 {"--encrypted", &options->encrypted}, {"--twice", &arguments->twice}};
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
         if (strcmp(name, flags[i].name) == 0) return flags[i].value;
     }
@@ -111,6 +112,7 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
     options.seed = seed;
     options.is_preparsed = seed % 3 == 1;
     if (seed % 11 < 3) options.leases = true;
+    if (seed % 13 == 5 || seed % 13 == 11) options.encrypted = true;
     if (options.mixed) mixed_choose_cluster(&options);
     struct sim *sim = sim_create(&options);
     (void)(options.mixed ? mixed_run(sim) : sim_run(sim));
@@ -159,6 +161,7 @@ static void print_seed(const struct arguments *arguments, uint64_t seed)
     if (options->types) printf(" --types");
     if (options->jobs) printf(" --jobs");
     if (options->large) printf(" --large");
+    if (options->encrypted) printf(" --encrypted");
     if (options->leases) printf(" --leases");
     if (options->mixed) printf(options->races ? " --races" : " --mixed");
     if (runs_twice(arguments, seed)) printf(" --twice");

@@ -1,7 +1,7 @@
 /* U7: a power cut at every change of the disk in the life of a store: making the first files, groups, marks,
  * spares, votes, cuts, hints, manifests, tables, removals. U5, F53: another one at every change of the start that
  * follows, and one more in the start after that. Each time everything acknowledged is there, and the start is never
- * refused. */
+ * refused. Half of the seeds are encrypted. */
 #include <stdio.h>
 
 #include "storage/base/check.h"
@@ -19,6 +19,7 @@ static uint64_t times(uint64_t usual, uint64_t at_night)
 static bool live_until(uint64_t seed, uint64_t stop)
 {
     world_init(&world, seed);
+    if (seed % 4 >= 2) sim_disk_encrypt(&world.disk);
     world.compacts = seed % 2 == 0;
     world.packs = seed % 2 == 0;
     sim_disk_stop_after(&world.disk, stop);
@@ -124,6 +125,7 @@ static bool install_until(uint64_t seed, uint64_t stop)
 {
     const uint64_t pieces[] = {1 << 20, 5000, 16384};
     world_init(&world, seed);
+    if (seed % 4 >= 2) sim_disk_encrypt(&world.disk);
     world.packs = true;
     if (seed % 2 == 0) EXPECT_TRUE(world_lagging(&world));
     if (seed % 2 == 1) EXPECT_EQ(world_open(&world), OK);

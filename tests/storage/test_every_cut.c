@@ -218,7 +218,8 @@ static void last_group(enum shape shape, uint32_t count, char name[SEGMENT_NAME_
 /* Where the last group begins in its file, and how many sectors of it hold something. */
 static uint64_t last_place(const char *name, uint32_t *sectors)
 {
-    const struct slice file = sim_disk_file(&world.disk, name);
+    struct buf room = {0};
+    const struct slice file = sim_disk_plaintext(&world.disk, name, &room);
     uint64_t offset = 0;
     uint64_t used = 0;
     for (uint64_t at = SEGMENT_BLOCK_SIZE; at + SEGMENT_BLOCK_SIZE <= file.size;) {
@@ -229,13 +230,15 @@ static uint64_t last_place(const char *name, uint32_t *sectors)
     }
     EXPECT_TRUE(offset > 0);
     *sectors = (uint32_t)(align_up(used, SECTOR_SIZE) / SECTOR_SIZE);
-    return offset;
+    buf_close(&room);
+    return sim_disk_plaintext_offset(&world.disk, name) + offset;
 }
 
 /* Leaves every subset of the sectors of the last group. Nothing of it was acknowledged unless all of it is there. */
-static uint32_t subsets(enum shape shape, uint32_t count, uint64_t scale)
+static uint32_t subsets(enum shape shape, uint32_t count, uint64_t scale, bool is_encrypted)
 {
     world_init(&world, 9);
+    if (is_encrypted) sim_disk_encrypt(&world.disk);
     world.value_scale = scale;
     before_last(shape);
     const struct world_history older = world.now;
@@ -269,17 +272,23 @@ static uint32_t subsets(enum shape shape, uint32_t count, uint64_t scale)
     return sectors;
 }
 
+TEST(every_cut, u3_every_subset_of_encrypted_sectors_is_torn_or_whole)
+{
+    for (uint32_t shape = 0; shape < SHAPE_COUNT; shape++)
+        (void)subsets((enum shape)shape, 4, 3, true);
+}
+
 TEST(every_cut, u3_every_subset_of_sectors_of_the_last_group_is_torn_or_whole)
 {
     uint32_t widest = 0;
     for (uint32_t shape = 0; shape < SHAPE_COUNT; shape++) {
         for (uint32_t count = 1; count <= 4; count++) {
-            const uint32_t sectors = subsets((enum shape)shape, count, 1);
+            const uint32_t sectors = subsets((enum shape)shape, count, 1, false);
             if (sectors > widest) widest = sectors;
             if (shape == SHAPE_CUT) break;
         }
     }
-    (void)subsets(SHAPE_GROUP, 4, 3); /* more than a block */
+    (void)subsets(SHAPE_GROUP, 4, 3, false); /* more than a block */
     EXPECT_TRUE(widest >= 4);
 }
 

@@ -51,6 +51,17 @@ static void map_segment(struct slice file, uint8_t *map)
     }
 }
 
+/* A flipped bit garbles its whole cipher block, and the header has a second copy. */
+static void map_ciphertext(struct buf *map, uint64_t offset, uint64_t size)
+{
+    struct buf stored = {0};
+    memset(buf_extend(&stored, size), REGION_HEADER_REST, size);
+    for (uint64_t at = 0; at < map->size; at += CIPHER_BLOCK_SIZE)
+        memset(stored.data + offset + at, map->data[at], CIPHER_BLOCK_SIZE);
+    buf_close(map);
+    *map = stored;
+}
+
 static void map_file(const char *name, struct slice file, struct buf *map)
 {
     map->size = 0;
@@ -147,25 +158,39 @@ static uint64_t stride(uint8_t byte)
     return world_stride(byte != 0 ? 7 : 101);
 }
 
+/* All 128 bits of a cipher block have the same effect. */
+static uint64_t cipher_stride(bool is_unused)
+{
+    return is_unused && !world_long() ? 2003 : 61;
+}
+
 static void flip_file(const char *name, uint64_t *turn)
 {
     struct buf map = {0};
     struct buf bytes = {0};
     const struct slice file = sim_disk_file(&world.disk, name);
+    const uint64_t offset = sim_disk_plaintext_offset(&world.disk, name);
+    map_file(name, sim_disk_plaintext(&world.disk, name, &bytes), &map);
+    if (offset > 0) map_ciphertext(&map, offset, file.size);
+    bytes.size = 0;
     buf_append(&bytes, file.data, file.size);
-    map_file(name, file, &map);
     for (uint64_t bit = 0; bit < 8 * bytes.size; bit++) {
-        if ((*turn)++ % stride(bytes.data[bit / 8]) != 0) continue;
-        judge_flip(name, bit, (enum region)map.data[bit / 8]);
+        const enum region region = map.data[bit / 8];
+        const bool is_padding = region == REGION_HEADER_REST || region == REGION_GROUP_REST;
+        const uint64_t step = offset > 0 ? cipher_stride(is_padding || region == REGION_BEHIND)
+                                         : stride(bytes.data[bit / 8]);
+        if ((*turn)++ % step != 0) continue;
+        judge_flip(name, bit, region);
     }
     buf_close(&bytes);
     buf_close(&map);
 }
 
-static void flip_all(bool marked, bool compacts)
+static void flip_all(bool marked, bool compacts, bool is_encrypted)
 {
     memset(counts, 0, sizeof counts);
     world_init(&world, 1);
+    if (is_encrypted) sim_disk_encrypt(&world.disk);
     world.compacts = compacts;
     world.packs = compacts;
     EXPECT_TRUE(world_small(&world));
@@ -193,12 +218,18 @@ static void flip_all(bool marked, bool compacts)
 
 TEST(every_flip, u2_f07_any_bit_after_a_kill)
 {
-    flip_all(false, false);
-    flip_all(false, true);
+    flip_all(false, false, false);
+    flip_all(false, true, false);
 }
 
 TEST(every_flip, u2_f07_any_bit_after_a_clean_stop)
 {
-    flip_all(true, false);
-    flip_all(true, true);
+    flip_all(true, false, false);
+    flip_all(true, true, false);
+}
+
+TEST(every_flip, u2_f07_any_cipher_block_of_an_encrypted_store)
+{
+    flip_all(false, true, true);
+    flip_all(true, false, true);
 }

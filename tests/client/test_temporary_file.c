@@ -1,0 +1,37 @@
+/* kvctl's temporary files hold ciphertext, and are mapped as plaintext. */
+#include <errno.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/backup/temporary_file.h"
+#include "tests/test.h"
+
+#define PIECE_SIZE 300007u
+#define SIZE (UINT64_C(40) * PIECE_SIZE)
+
+TEST(temporary_file, a_mapping_reads_the_plaintext_in_any_order_with_bounded_memory)
+{
+    static uint8_t piece[PIECE_SIZE], stored[PIECE_SIZE], resident[SIZE / 4096 + 1];
+    struct prng prng = prng_seed(1);
+    struct temporary_file *file = temporary_file_create(temporary_root());
+    for (uint32_t i = 0; i < PIECE_SIZE; i++) piece[i] = (uint8_t)prng_below(&prng, 256);
+    while (file->size < SIZE) EXPECT_TRUE(temporary_file_append(file, slice_of(piece, PIECE_SIZE)));
+    EXPECT_EQ(pread(file->handle, stored, PIECE_SIZE, 0), PIECE_SIZE);
+    EXPECT_TRUE(memmem(stored, PIECE_SIZE, piece, 8) == NULL);
+
+    uint8_t *bytes = temporary_file_map(file);
+    for (uint64_t i = 0; i < 80; i++)
+        EXPECT_EQ(memcmp(bytes + i * 7 * PIECE_SIZE % SIZE, piece, PIECE_SIZE), 0);
+    uint64_t page_count = 0;
+    EXPECT_EQ(mincore(bytes, SIZE, resident), 0);
+    for (size_t i = 0; i < sizeof resident; i++) page_count += resident[i] & 1;
+    EXPECT_LT(page_count * (uint64_t)getpagesize(), SIZE / 2);
+    temporary_file_destroy(file);
+}
+
+TEST(temporary_file, a_missing_directory_is_reported)
+{
+    EXPECT_TRUE(temporary_file_create("no such directory") == NULL);
+    EXPECT_EQ(errno, ENOENT);
+}
