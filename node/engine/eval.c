@@ -89,6 +89,10 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
     if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return (struct item){0};
+    if (!eval_key_can_exist(key)) {
+        if (is_counted) eval_note_read(eval, false);
+        return (struct item){0};
+    }
     if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
     if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, key))
         return (struct item){0};
@@ -206,6 +210,12 @@ static bool has_capacity_for(const struct eval *eval, const struct effect *effec
     return count <= eval->shard->config->entry_effects_max && size <= COMMAND_SIZE_MAX;
 }
 
+/* Ends a task that is about to create an invalid key. eval_key_fits() has rejected any other such command. */
+static void check_written_key(struct eval *eval, struct slice key)
+{
+    if (eval->task != NULL && !eval_requires_valid_key(eval, key)) task_abort(eval);
+}
+
 /* @built: NULL, or the value laid out (prepare.h). */
 static void add(struct eval *eval, struct effect effect, bool replaces, struct buf *built)
 {
@@ -215,6 +225,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     CHECK(!eval->is_local);
     CHECK((eval->command->flags & CMD_WRITE) != 0);
     CHECK(!eval->waits);
+    if (effect.kind == EFFECT_PUT) check_written_key(eval, effect.key);
     if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */
     if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
@@ -328,6 +339,7 @@ bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint
                    const struct item *before)
 {
     struct buf copy = {0};
+    check_written_key(eval, key); /* Before a buffer is allocated. */
     if (eval->root != NULL && eval->write_set == NULL && value.size > COMMAND_SIZE_MAX) {
         eval->overflows = true;
         return true;
@@ -401,6 +413,11 @@ bool eval_allows_json(struct eval *eval)
                                "upgrading: see kvctl status");
 }
 
+bool eval_key_can_exist(struct slice key)
+{
+    return key.size > 0 && key.size <= KEY_SIZE_MAX;
+}
+
 bool eval_key_fits(struct eval *eval, struct slice key)
 {
     if (reserved_key(key)) {
@@ -408,7 +425,15 @@ bool eval_key_fits(struct eval *eval, struct slice key)
             eval,
             "KEYS_RESERVED keys that begin with the bytes 00 6b 76 00 are reserved for the server");
     }
-    if (key.size > 0 && key.size <= KEY_SIZE_MAX) return true;
+    if (eval_key_can_exist(key) || eval->command == NULL) return true;
+    /* A command such as SET or INCR creates every key that it names, and cannot be rolled back like a task. */
+    const uint32_t kind = eval->command->flags & (CMD_WRITE | CMD_FREES | CMD_EXPIRY | CMD_TASK);
+    return kind != CMD_WRITE || eval_requires_valid_key(eval, key);
+}
+
+bool eval_requires_valid_key(struct eval *eval, struct slice key)
+{
+    if (eval_key_can_exist(key)) return true;
     return eval_errorf(eval, "TOOBIG a key must have 1 to %u bytes, got %" PRIu64, KEY_SIZE_MAX,
                        key.size);
 }

@@ -176,8 +176,12 @@ bool eval_allows_json(struct eval *eval);
 /* Likewise for any @level. The reply is @error if a member lacks it, and TRYAGAIN if that is unknown. */
 bool eval_requires_level(struct eval *eval, uint8_t level, const char *error);
 
-/* Key and value sizes; false when refused (an error was replied). */
+/* No key is empty or longer than KEY_SIZE_MAX. Such a name reads as a missing key, and only creating it fails. */
+bool eval_key_can_exist(struct slice key);
+/* Key and value sizes; false when refused (an error was replied). The first is for any key that the command names, and
+ * the second for one that must be able to exist. */
 bool eval_key_fits(struct eval *eval, struct slice key);
+bool eval_requires_valid_key(struct eval *eval, struct slice key);
 bool eval_value_fits(struct eval *eval, uint64_t size);
 uint64_t eval_value_max(const struct eval *eval);
 /* The size of a string that is built in parts. Only a max-value below its default limits that. */

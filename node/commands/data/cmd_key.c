@@ -130,6 +130,8 @@ static void transfer_collection(struct eval *eval, struct collection *from,
                                 const struct target *target)
 {
     const bool leaves = target->from_event != EVENT_NONE;
+    /* No shard can have made a copy under such a name. */
+    if (!eval_requires_valid_key(eval, target->key)) task_abort(eval);
     collection_event(from, target->from_event);
     if (leaves && keeps_subkeys(eval, target)) {
         collection_event(collection_rename(from, target->key), target->to_event);

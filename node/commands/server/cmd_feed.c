@@ -45,7 +45,8 @@ static bool parse_range(struct eval *eval, struct feed_want *want, uint32_t *at)
     }
     want->from = eval->args[2];
     if (is_range) want->to = eval->args[3];
-    if (want->is_key) return eval_key_fits(eval, want->from);
+    if (want->is_key)
+        return eval_key_fits(eval, want->from) && eval_requires_valid_key(eval, want->from);
     if (want->from.size <= KEY_SIZE_MAX && want->to.size <= KEY_SIZE_MAX) return true;
     return eval_error(eval, "TOOBIG a key must not exceed 65536 bytes");
 }

@@ -254,6 +254,7 @@ const char *txn_watch_refusal(const struct core *core, const struct session *ses
 void txn_watch(struct core *core, struct session *session, struct slice key,
                const struct txn_token *token)
 {
+    if (!eval_key_can_exist(key)) return; /* It never changes. */
     struct txn *txn = txn_of(session);
     const uint64_t hash = hash64_seeded(key.data, key.size, token->database);
     /* Watched again: what was noted first is what counts. */

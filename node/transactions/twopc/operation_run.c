@@ -73,7 +73,7 @@ static void run_on_key(struct run *run, const char *name, struct slice key,
                        void (*function)(struct eval *part))
 {
     const struct slice args[] = {slice_text(name), key};
-    require(run, args[1].size > 0 && args[1].size <= KEY_SIZE_MAX && !reserved_key(args[1]));
+    require(run, !reserved_key(key));
     write_set_run(begin_part(run, args, 2), function);
     run->part.args = NULL;
 }
@@ -159,8 +159,8 @@ static void import_key(struct run *run, struct reader *imports)
     const uint8_t database = reader_u8(imports);
     const struct slice key = reader_sized(imports);
     const struct slice exported = reader_sized(imports);
-    require(run, !imports->bad && database < SPACE_DATABASES && key.size > 0 &&
-                     key.size <= KEY_SIZE_MAX);
+    require(run, !imports->bad && database < SPACE_DATABASES);
+    if (!eval_key_can_exist(key)) return;
     databases_select(&run->whole, database);
     if (!ownership_is_foreign(shard, run->whole.database, key))
         operation_give_up(run->job, shard->id);
