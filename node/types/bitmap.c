@@ -80,3 +80,9 @@ void bitmap_combine(enum bitmap_op op, uint8_t *result, struct slice other)
     }
     for (; at < other.size; at++) result[at] = (uint8_t)combined(op, result[at], other.data[at]);
 }
+
+void bitmap_subtract(uint8_t *result, struct slice other)
+{
+    bitmap_combine(BITMAP_OR, result, other);
+    bitmap_combine(BITMAP_XOR, result, other);
+}

@@ -21,5 +21,7 @@ struct slice bitmap_trim(struct slice bytes);
 enum bitmap_op { BITMAP_AND, BITMAP_OR, BITMAP_XOR, BITMAP_NOT, BITMAP_OPS };
 /* For each byte of @other, sets result = result @op other, or result = NOT other. */
 void bitmap_combine(enum bitmap_op op, uint8_t *result, struct slice other);
+/* Clears the bits of @result that are set in @other. */
+void bitmap_subtract(uint8_t *result, struct slice other);
 
 #endif

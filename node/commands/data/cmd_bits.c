@@ -1,5 +1,7 @@
 #include "node/commands/data/cmd_bits.h"
 
+#include <strings.h>
+
 #include "node/commands/data/cmd_string.h"
 #include "node/types/bitmap.h"
 #include "node/types/string_key.h"
@@ -184,14 +186,38 @@ void cmd_bitpos(struct eval *eval)
 
 /* ---- BITOP ---------------------------------------------------------------------------------------------- */
 
-static enum bitmap_op read_op(struct eval *eval)
+/* From DIFF to ANDOR, an operation combines the first operand with the union of the others. */
+enum operation { OP_AND, OP_OR, OP_XOR, OP_NOT, OP_DIFF, OP_DIFF1, OP_ANDOR, OP_ONE, OP_COUNT };
+
+static const struct {
+    const char *name;
+    enum bitmap_op fold; /* Adds an operand to the result. */
+} operations[OP_COUNT] = {{"AND", BITMAP_AND},  {"OR", BITMAP_OR},   {"XOR", BITMAP_XOR},
+                          {"NOT", BITMAP_NOT},  {"DIFF", BITMAP_OR}, {"DIFF1", BITMAP_OR},
+                          {"ANDOR", BITMAP_OR}, {"ONE", BITMAP_XOR}};
+
+static bool is_asymmetric(enum operation op)
 {
-    static const char *const names[BITMAP_OPS] = {"and", "or", "xor", "not"};
-    enum bitmap_op op = BITMAP_AND;
-    while (op < BITMAP_OPS && !slice_equal_fold(eval->args[1], names[op])) op++;
-    if (op == BITMAP_OPS) task_fail(eval, "ERR syntax error");
-    if (op == BITMAP_NOT && eval->count != 4) {
+    return op >= OP_DIFF && op <= OP_ANDOR;
+}
+
+static bool is_named(struct slice word, const char *name)
+{
+    return word.size == strlen(name) && strncasecmp((const char *)word.data, name, word.size) == 0;
+}
+
+static enum operation read_op(struct eval *eval)
+{
+    enum operation op = OP_AND;
+    while (op < OP_COUNT && !is_named(eval->args[1], operations[op].name)) op++;
+    if (op == OP_COUNT) task_fail(eval, "ERR syntax error");
+    if (op == OP_NOT && eval->count != 4) {
         task_fail(eval, "ERR BITOP NOT must be called with a single source key.");
+    }
+    if (is_asymmetric(op) && eval->count < 5) {
+        eval_errorf(eval, "ERR BITOP %s must be called with at least two source keys.",
+                    operations[op].name);
+        task_abort(eval);
     }
     return op;
 }
@@ -204,10 +230,12 @@ struct operand {
 /* The result is computed in windows, so that it needs little memory and keeps the holes of the operands. */
 struct bitop {
     struct eval *eval;
-    enum bitmap_op op;
+    enum operation op;
     struct operand *operands;
     uint32_t count;
     struct buf *window, *other;
+    struct buf *
+        mask; /* The first operand if it is special; for ONE, the bits that several operands have. */
 };
 
 /* Returns the first offset from @offset on at which the result may have ones, or UINT64_MAX. */
@@ -221,26 +249,59 @@ static uint64_t skip_zeros(const struct bitop *bitop, uint64_t offset)
         lowest = smaller(lowest, operand->next);
         if (operand->next > highest) highest = operand->next;
     }
-    if (bitop->op == BITMAP_NOT) return offset;
-    return bitop->op == BITMAP_AND ? highest : lowest;
+    if (bitop->op == OP_NOT) return offset;
+    if (bitop->op == OP_DIFF || bitop->op == OP_ANDOR) return bitop->operands[0].next;
+    return bitop->op == OP_AND ? highest : lowest;
+}
+
+/* Adds the operand at @position, whose bytes are in bitop.other. */
+static void fold(const struct bitop *bitop, uint32_t position)
+{
+    uint8_t *result = bitop->window->data;
+    const struct slice other = buf_slice(bitop->other);
+    if (position == 0 && is_asymmetric(bitop->op)) {
+        bitmap_combine(BITMAP_OR, bitop->mask->data, other);
+    } else if (bitop->op == OP_ONE) {
+        /* Afterwards, a bit of the operand is 0 in the result only if another operand has had it. */
+        bitmap_combine(BITMAP_XOR, result, other);
+        bitmap_subtract(bitop->other->data, slice_of(result, other.size));
+        bitmap_combine(BITMAP_OR, bitop->mask->data, other);
+    } else {
+        bitmap_combine(operations[bitop->op].fold, result, other);
+    }
+}
+
+/* Combines the window with the mask, and returns the one that has the result. */
+static uint8_t *apply_mask(const struct bitop *bitop)
+{
+    const struct buf *result = bitop->op == OP_DIFF ? bitop->mask : bitop->window;
+    const struct slice other = buf_slice(bitop->op == OP_DIFF ? bitop->window : bitop->mask);
+    if (bitop->op == OP_ANDOR) {
+        bitmap_combine(BITMAP_AND, result->data, other);
+    } else {
+        bitmap_subtract(result->data, other);
+    }
+    return result->data;
 }
 
 /* Returns the result in [@offset, @end), or less if only zeros follow. */
 static struct slice combine(const struct bitop *bitop, uint64_t offset, uint64_t end)
 {
-    bitop->window->size = 0;
+    const bool has_mask = bitop->op >= OP_DIFF;
+    bitop->window->size = bitop->mask->size = 0;
+    if (has_mask) memset(buf_extend(bitop->mask, end - offset), 0, end - offset);
     uint8_t *result = buf_extend(bitop->window, end - offset);
-    memset(result, bitop->op == BITMAP_AND || bitop->op == BITMAP_NOT ? UINT8_MAX : 0,
-           end - offset);
+    memset(result, bitop->op == OP_AND || bitop->op == OP_NOT ? UINT8_MAX : 0, end - offset);
     for (uint32_t i = 0; i < bitop->count; i++) {
         const struct operand *operand = &bitop->operands[i];
         const uint64_t stop = smaller(end, string_key_size(operand->string));
-        if (bitop->op == BITMAP_AND) end = stop > offset ? stop : offset;
-        if (bitop->op != BITMAP_AND && operand->next >= end) continue;
+        if (bitop->op == OP_AND) end = stop > offset ? stop : offset;
+        if (bitop->op != OP_AND && operand->next >= end) continue;
         bitop->other->size = 0;
         string_key_append_to(operand->string, offset, stop, bitop->other);
-        bitmap_combine(bitop->op, result, buf_slice(bitop->other));
+        fold(bitop, i);
     }
+    if (has_mask) result = apply_mask(bitop);
     task_work(bitop->eval, (end - offset) / WORK_VECTOR_BYTES_PER_UNIT);
     return bitmap_trim(slice_of(result, end - offset));
 }
@@ -253,6 +314,7 @@ void cmd_bitop(struct eval *eval)
     bitop.operands = task_alloc(eval, bitop.count * sizeof *bitop.operands);
     bitop.window = task_buf(eval);
     bitop.other = task_buf(eval);
+    bitop.mask = task_buf(eval);
     for (uint32_t i = 0; i < bitop.count; i++) {
         struct string_key *string = string_key_open(eval, eval->args[3 + i]);
         bitop.operands[i] = (struct operand){.string = string};
@@ -265,7 +327,7 @@ void cmd_bitop(struct eval *eval)
         if (item.exists) eval_delete(eval, key, &item);
     } else {
         /* One value is cheaper to write than chunks, unless most of them would be holes. */
-        const bool is_sparse = bitop.op != BITMAP_NOT && stored_size < size / 2;
+        const bool is_sparse = bitop.op != OP_NOT && stored_size < size / 2;
         struct string_key *result = string_key_create(eval, key, size, 0, is_sparse);
         const uint64_t step = is_sparse ? BITOP_SPARSE_WINDOW_SIZE : BITOP_WINDOW_SIZE;
         for (uint64_t at = skip_zeros(&bitop, 0); at < size; at = skip_zeros(&bitop, at + step))

@@ -125,6 +125,8 @@ static bool read_scan_options(struct eval *eval, enum key_type type, struct scan
         } else if (slice_equal_fold(word, "match") && has_next) {
             if (!eval_pattern_fits(eval, eval->args[++at])) return false;
             scan->pattern = glob_is_every(eval->args[at]) ? NULL : &eval->args[at];
+        } else if (slice_equal_fold(word, "noscores") && type_table[type].has_score) {
+            scan->show = SHOW_NAME;
         } else if (slice_equal_fold(word, "novalues")) {
             if (!type_table[type].has_value)
                 return eval_error(eval, "ERR NOVALUES option can only be used in HSCAN");

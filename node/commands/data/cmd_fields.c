@@ -26,6 +26,7 @@ struct request {
     uint64_t expiry_ms;
     uint32_t conditions; /* cmd_expiry_condition() */
     bool if_none, if_all;
+    bool if_new_key, if_existing_key;
 };
 
 /* ---- arguments; an invalid one aborts the task ----------------------------------------------------------- */
@@ -119,6 +120,18 @@ static uint32_t read_condition(struct eval *eval, uint32_t at, struct request *r
     return 1;
 }
 
+/* NX and XX of Valkey's HSETEX apply to the key. */
+static uint32_t read_key_condition(struct eval *eval, uint32_t at, struct request *request)
+{
+    const bool if_new = slice_equal_fold(eval->args[at], "nx");
+    if (request->form != FORM_HSETEX || (!if_new && !slice_equal_fold(eval->args[at], "xx")))
+        return 0;
+    request->if_new_key |= if_new;
+    request->if_existing_key |= !if_new;
+    if (request->if_new_key && request->if_existing_key) task_fail(eval, "ERR syntax error");
+    return 1;
+}
+
 static struct request read_request(struct eval *eval, enum form form)
 {
     struct request request = {.form = form};
@@ -128,6 +141,7 @@ static struct request read_request(struct eval *eval, enum form form)
         consumed = read_fields(eval, at, &request);
         if (consumed == 0) consumed = read_time(eval, at, &request);
         if (consumed == 0) consumed = read_condition(eval, at, &request);
+        if (consumed == 0) consumed = read_key_condition(eval, at, &request);
         if (consumed > 0) continue;
         eval_errorf(eval, "ERR unknown argument: %.*s",
                     (int)(word.size < WORD_SHOWN_MAX ? word.size : WORD_SHOWN_MAX),
@@ -264,6 +278,7 @@ void cmd_hgetex(struct eval *eval)
 
 static bool may_set(struct collection *hash, const struct request *request)
 {
+    if (collection_exists(hash) ? request->if_new_key : request->if_existing_key) return false;
     if (!request->if_none && !request->if_all) return true;
     for (uint32_t i = 0; i < request->count; i++) {
         if (collection_has(hash, request->fields[2 * i], NULL) != request->if_all) return false;

@@ -16,7 +16,7 @@
 #define SLOTS_PER_UNIT 64u /* Slots cleared per work unit. */
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
-enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
+enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
 enum output { TO_REPLY, TO_KEY, TO_COUNT };
 
 struct source {
@@ -77,6 +77,7 @@ static enum aggregate aggregate_of(struct eval *eval, struct slice word)
     if (slice_equal_fold(word, "sum")) return AGGREGATE_SUM;
     if (slice_equal_fold(word, "min")) return AGGREGATE_MIN;
     if (slice_equal_fold(word, "max")) return AGGREGATE_MAX;
+    if (slice_equal_fold(word, "count")) return AGGREGATE_COUNT;
     task_fail(eval, "ERR syntax error");
 }
 
@@ -126,14 +127,17 @@ static double zero_if_nan(double score)
     return isnan(score) ? 0 : score;
 }
 
-static double weighted(const struct source *source, const struct element *member)
+static double weighted(const struct combination *all, const struct source *source,
+                       const struct element *member)
 {
-    return source->weight * (source->is_set ? 1 : member->score);
+    return source->weight *
+           (source->is_set || all->aggregate == AGGREGATE_COUNT ? 1 : member->score);
 }
 
 static double aggregated(enum aggregate aggregate, double score, double other)
 {
-    if (aggregate == AGGREGATE_SUM) return zero_if_nan(score + other);
+    if (aggregate == AGGREGATE_SUM || aggregate == AGGREGATE_COUNT)
+        return zero_if_nan(score + other);
     return (aggregate == AGGREGATE_MIN ? other < score : other > score) ? other : score;
 }
 
@@ -156,12 +160,13 @@ static struct collection_walk *walk_of(const struct source *source)
 
 static void probe_member(struct combination *all, const struct element *member)
 {
-    double score = zero_if_nan(weighted(&all->sources[0], member));
+    double score = zero_if_nan(weighted(all, &all->sources[0], member));
     for (uint32_t i = 1; i < all->source_count; i++) {
         struct element other;
         const bool exists = collection_has(all->sources[i].collection, member->name, &other);
         if (exists != (all->operation == INTERSECTION)) return;
-        if (exists) score = aggregated(all->aggregate, score, weighted(&all->sources[i], &other));
+        if (exists)
+            score = aggregated(all->aggregate, score, weighted(all, &all->sources[i], &other));
     }
     emit(all, member->name, score);
 }
@@ -211,7 +216,8 @@ static struct merged gather(const struct combination *all)
             /* Only a table that outgrows the CPU cache adds much to the work of the walk. */
             if (merged.count > CACHED_COUNT_MAX) task_work(eval, 1);
             merge_member(all, &merged, member.name,
-                         subtracts ? nan("") : zero_if_nan(weighted(&all->sources[i], &member)));
+                         subtracts ? nan("")
+                                   : zero_if_nan(weighted(all, &all->sources[i], &member)));
         }
     }
     return merged;
