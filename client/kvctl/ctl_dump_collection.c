@@ -7,6 +7,7 @@
 #include "node/types/score.h"
 #include "storage/format/block.h"
 #include "storage/format/long_name.h"
+#include "storage/format/stream_notes.h"
 #include "storage/format/string_chunk.h"
 #include "storage/intent_parse.h"
 
@@ -56,6 +57,20 @@ static void put_id(struct ctl_dump *dump, const char *name, struct stream_id id)
     ctl_dump_text(dump, name, (const char *)stream_id_text(id, text).data);
 }
 
+/* The subkeys of storage/format/stream_notes.h. */
+static bool put_notes_key(struct ctl_dump *dump, struct slice key, uint64_t number)
+{
+    static const char *const tags[] = {"idmp-settings", "idmp-counters", "idmp-record",
+                                       "idmp-queue"};
+    if (number > STREAM_TAG_QUEUE) return false;
+    const bool is_tag = number >= STREAM_TAG_SETTINGS;
+    put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));
+    ctl_dump_text(dump, "section", is_tag ? tags[number - STREAM_TAG_SETTINGS] : "delivery");
+    if (!is_tag) ctl_dump_number(dump, "group", number);
+    ctl_dump_bytes(dump, "name", skip_bytes(key, ELEMENT_PREFIX_SIZE + 8), CTL_DUMP_KEY_SHOWN);
+    return true;
+}
+
 /* The sections of storage/format/stream.h. */
 static bool put_stream_key(struct ctl_dump *dump, struct slice key)
 {
@@ -67,6 +82,7 @@ static bool put_stream_key(struct ctl_dump *dump, struct slice key)
                     {"alias", "consumer", false, false}, {"pending", "group", true, false},
                     {"owned", "consumer", true, false}};
     const uint32_t at = (uint32_t)key.data[ELEMENT_ID_SIZE] - ELEMENT_ENTRY;
+    if (stream_notes_number(key) != 0) return put_notes_key(dump, key, stream_notes_number(key));
     if (at >= sizeof sections / sizeof sections[0]) return false;
     const uint64_t offset = ELEMENT_PREFIX_SIZE + (sections[at].number != NULL ? 8 : 0);
     const uint64_t size = offset + (sections[at].has_id ? STREAM_ID_SIZE : 0);

@@ -16,7 +16,7 @@
     "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget "   \
     "armset arnext arop arring arscan arseek arset clusterscan commandlog hotkeys "                \
     "trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem "      \
-    "vsetattr vsim xcfgset xidmprecord xnack"
+    "vsetattr vsim"
 #define FOREIGN_SUBCOMMANDS                                                                        \
     "client|import-source cluster|cancelslotmigrations cluster|flushslot "                         \
     "cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats "         \

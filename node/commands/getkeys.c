@@ -40,7 +40,7 @@ static struct getkeys_run streams(const struct slice *args, uint32_t count, bool
         *blocks |= slice_equal_fold(args[at], "block");
         if (slice_equal_fold(args[at], "group")) {
             at += 2;
-        } else if (manual_lists("block count", args[at])) {
+        } else if (manual_lists("block claim count", args[at])) {
             at++;
         }
     }

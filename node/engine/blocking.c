@@ -24,7 +24,8 @@ struct blocking_queue {
     /* Stream readers that the current pass has visited, and those still to visit. */
     struct list for_stream, due;
     uint64_t drained[DRAINED_COUNT]; /* Cache of consumer groups that found nothing in this pass. */
-    uint32_t grouped_count;          /* Waiters that belong to a consumer group. */
+    uint64_t retry_ms[DRAINED_COUNT]; /* For the readers that are therefore skipped. */
+    uint32_t grouped_count;           /* Waiters that belong to a consumer group. */
     bool is_signalled;
     uint32_t database; /* The number that clients use; waiters keep it across SWAPDB. */
     uint32_t key_size;
@@ -35,7 +36,7 @@ struct blocking_waiter {
     struct list in_queue;
     struct blocking_queue *queue;
     struct blocked *blocked;
-    uint64_t group; /* Hash of the consumer group's name; 0: none. */
+    uint64_t group; /* Hash of the consumer group's name and the CLAIM option; 0: none. */
 };
 
 void blocking_init(struct blocking *blocking)
@@ -258,9 +259,10 @@ static void enqueue(struct eval *eval, const struct blocking_request *request)
 {
     const uint32_t count = request->key_count;
     const struct slice *name = request->group;
-    const uint64_t group = name != NULL
-                               ? hash64_seeded(name->data, name->size, eval->core->seed) | 1
-                               : 0;
+    const uint64_t group = name != NULL ? hash64_seeded(name->data, name->size,
+                                                        eval->core->seed + request->claim) |
+                                              1
+                                        : 0;
     struct blocked *blocked = eval->session->head.blocked;
     struct blocking *blocking = eval->core->blocking;
     if (blocking->place_count + count >= BLOCKING_WAITERS_MAX) {
@@ -308,10 +310,15 @@ void blocking_wait(struct eval *eval, const struct blocking_request *request)
     if (is_timed_out(blocked)) return;
     if (blocked->places == NULL) enqueue(eval, request);
     save_marks(eval, request->marks);
+    blocked->retry_ms = request->retry_after_ms != 0 ? eval->core->now_ms + request->retry_after_ms
+                                                     : 0;
     for (uint32_t i = 0; i < blocked->place_count; i++) {
         struct blocking_queue *queue = blocked->places[i].queue;
         const uint64_t group = blocked->places[i].group;
-        if (group != 0) queue->drained[group / 2 % DRAINED_COUNT] = group;
+        if (group != 0) {
+            queue->drained[group / 2 % DRAINED_COUNT] = group;
+            queue->retry_ms[group / 2 % DRAINED_COUNT] = blocked->retry_ms;
+        }
         set_signal(eval->core->blocking, queue, !list_empty(&queue->due));
     }
     blocked->has_waited = true;
@@ -411,6 +418,9 @@ static struct blocked *next_reader(struct core *core, struct blocking_queue *que
         if (!waiter->blocked->is_asleep) continue;
         if (group == 0 ? type == KEY_STREAM : queue->drained[group / 2 % DRAINED_COUNT] != group)
             return waiter->blocked;
+        const uint64_t retry_ms = queue->retry_ms[group / 2 % DRAINED_COUNT];
+        if (retry_ms < waiter->blocked->retry_ms)
+            waiter->blocked->retry_ms = retry_ms != 0 ? retry_ms : core->now_ms;
     }
     return NULL;
 }
@@ -486,7 +496,8 @@ void blocking_tick(struct core *core)
     const bool polls = core->now_ms >= core->blocking->poll_ms;
     if (polls) core->blocking->poll_ms = core->now_ms + DISTRIBUTED_POLL_MS;
     LIST_EACH(struct blocked, blocked, &core->blocking->queued, queued) {
-        if (blocked->is_asleep && is_timed_out(blocked)) wake(blocked);
+        const bool retries = blocked->retry_ms != 0 && core->now_ms >= blocked->retry_ms;
+        if (blocked->is_asleep && (retries || is_timed_out(blocked))) wake(blocked);
         for (uint32_t i = 0; polls && blocked->is_distributed && i < blocked->place_count; i++)
             begin_pass(core->blocking, blocked->places[i].queue);
     }

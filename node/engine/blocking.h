@@ -103,8 +103,9 @@ struct blocked {
     struct blocking_waiter *places;
     uint32_t place_count;
     uint64_t timeout_ms; /* 0: none */
-    /* State of relaying between nodes. */
-    bool is_relayed; /* The command came from another node, with an order. */
+    uint64_t retry_ms;   /* When it runs again without a signal; 0: never. */
+                         /* State of relaying between nodes. */
+    bool is_relayed;     /* The command came from another node, with an order. */
     struct blocking_order order;
     struct blocking_remote away;
     struct list asked;
@@ -137,6 +138,8 @@ struct blocking_request {
     /* Consumer group that reads the streams; NULL: none. Deleting a stream also wakes its readers. */
     const struct slice *group;
     struct slice marks; /* Saved unless the command already has marks. */
+    /* XREADGROUP CLAIM: 1 + its min-idle-time, and the time until a pending entry may reach that. 0: none. */
+    uint64_t claim, retry_after_ms;
 };
 /* Call when none of the keys has data. Ends the task (task.h) until a key may have some. Returns if the command must
  * not block, or has timed out. */
@@ -179,7 +182,7 @@ void blocking_turn(struct core *core);
 /* Wakes the clients that wait for a key of @database whose slot is not in @owned. */
 void blocking_wake_foreign(struct core *core, uint32_t database,
                            const struct ownership_record *owned);
-/* Wakes clients that have timed out. */
+/* Wakes clients that have timed out, or may now claim a pending entry. */
 void blocking_tick(struct core *core);
 /* Call when the command is answered or the session closes. */
 void blocking_end(struct blocked *blocked);

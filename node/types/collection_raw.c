@@ -3,6 +3,7 @@
 #include "node/types/blocks.h"
 #include "node/types/collection_inner.h"
 #include "storage/base/limits.h"
+#include "storage/format/stream_notes.h"
 
 struct collection_raw_walk {
     struct collection *collection;
@@ -131,6 +132,15 @@ bool collection_raw_read(struct collection *collection, struct slice key, void *
     if (!find(collection, key, &found)) return false;
     if (found.size != size) collection_raw_fail(collection);
     memcpy(value, found.data, size);
+    return true;
+}
+
+bool collection_raw_read_extended(struct collection *collection, struct slice key, void *value,
+                                  uint64_t size, uint64_t *trailer)
+{
+    struct slice found;
+    if (!find(collection, key, &found)) return false;
+    if (!stream_notes_decode(found, value, size, trailer)) collection_raw_fail(collection);
     return true;
 }
 

@@ -31,6 +31,9 @@ bool collection_raw_get(struct collection *collection, struct slice key, struct 
 /* Like collection_raw_get(), but copies a value of exactly @size bytes. */
 bool collection_raw_read(struct collection *collection, struct slice key, void *value,
                          uint64_t size);
+/* The same for a value that may have a trailer, as in stream_notes_decode(). */
+bool collection_raw_read_extended(struct collection *collection, struct slice key, void *value,
+                                  uint64_t size, uint64_t *trailer);
 /* @is_new: the key is known not to exist. */
 void collection_raw_put(struct collection *collection, struct slice key, struct slice value,
                         bool is_new);

@@ -2,6 +2,7 @@
 
 #include "node/types/blocks.h"
 #include "node/types/collection_members.h"
+#include "node/types/stream_dedup.h"
 #include "node/types/stream_groups.h"
 #include "node/types/string_key.h"
 
@@ -85,22 +86,45 @@ static void copy_pending(const struct consumer *to, const struct consumer *from)
             pending.is.consumer != from->is.number ||
             stream_groups_find_pending(to->group, id, &copied))
             continue;
-        pending.is.consumer = 0;
-        stream_groups_assign(to->group, &pending, to->is.number);
+        pending.is.consumer = to->is.number;
+        stream_groups_assign(to->group, &copied, pending.is);
     }
 }
 
 /* Groups and consumers get new numbers: if the notes were lost, a number may have been given twice. */
 static void copy_group(const struct entries *to, const struct group *from)
 {
-    struct group group = {.stream = to, .name = from->name, .is = from->is};
+    struct group group = {
+        .stream = to, .name = from->name, .is = from->is, .has_index = from->has_index};
     stream_groups_add(&group);
+    if (from->has_index) /* A group owns its released entries. */
+        copy_pending(&(struct consumer){.group = &group, .is.number = group.is.number},
+                     &(struct consumer){.group = from, .is.number = from->is.number});
     struct collection_raw_walk *walk = stream_groups_walk_consumers(from, NULL);
     for (struct consumer old; stream_groups_next_consumer(from, walk, &old);) {
         struct consumer consumer = {.group = &group, .name = old.name, .is = old.is};
         stream_groups_add_consumer(&consumer);
         copy_pending(&consumer, &old);
     }
+}
+
+static void copy_records(const struct entries *to, const struct entries *from)
+{
+    const struct stream_dedup old = stream_dedup_open(from);
+    struct stream_dedup copy = stream_dedup_open(to);
+    stream_dedup_configure(&copy, old.settings);
+    copy.counters = old.counters;
+    copy.exists = old.exists;
+    for (struct stream_dedup_producer at = {0}; stream_dedup_next_producer(&old, &at);) {
+        struct collection_raw_walk *walk = stream_dedup_walk(&old, at.number);
+        for (struct stream_dedup_record record; stream_dedup_next(&old, walk, &record);) {
+            const struct stream_dedup_name name = stream_dedup_name(to->eval, record.producer,
+                                                                    record.idempotent_id);
+            stream_dedup_load(&copy, &name, record.id);
+        }
+        copy.exists = true;
+    }
+    if (copy.exists) stream_dedup_put_counters(&copy);
 }
 
 static void copy_stream(struct collection *copy, struct collection *old)
@@ -124,6 +148,7 @@ static void copy_stream(struct collection *copy, struct collection *old)
         stream_entries_note_deleted(&to, notes.deleted);
     struct collection_raw_walk *walk = stream_groups_walk(&from, NULL);
     for (struct group group; stream_groups_next(&from, walk, &group);) copy_group(&to, &group);
+    copy_records(&to, &from);
 }
 
 uint64_t collection_repair(struct collection *collection)

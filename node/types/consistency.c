@@ -44,6 +44,27 @@ static void count_sections(struct counter *counter, uint32_t first, uint32_t las
     }
 }
 
+static uint64_t rank_in_notes(struct counter *counter, uint64_t number)
+{
+    counter->steps += DESCENT_STEPS;
+    return keydir_rank(counter->subkeys, element_key(counter->key, counter->id, ELEMENT_NOTES,
+                                                     number, (struct slice){0}));
+}
+
+static void count_notes(struct counter *counter)
+{
+    struct consistency_counts *counts = counter->counts;
+    const uint64_t first = rank_in_notes(counter, 0);
+    uint64_t rank = rank_in_notes(counter, STREAM_TAG_SETTINGS);
+    counts->indexed_count = rank - first;
+    for (uint64_t tag = STREAM_TAG_SETTINGS; tag <= STREAM_TAG_QUEUE; tag++) {
+        const uint64_t end = rank_in_notes(counter, tag + 1);
+        counts->tagged[tag - STREAM_TAG_SETTINGS] = end - rank;
+        rank = end;
+    }
+    counts->sections[ELEMENT_NOTES] -= rank - first;
+}
+
 /* A sorted set has at most about a hundred bounds (collection_tombstones.c). */
 static void subtract_tombstones(struct counter *counter)
 {
@@ -115,6 +136,7 @@ uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
     count_sections(&counter, type == KEY_ZSET ? ELEMENT_NAME : section,
                    type == KEY_STREAM ? ELEMENT_OWNED : section);
     counts->live_min = counts->live_max = (int64_t)counts->sections[section];
+    if (counts->sections[ELEMENT_NOTES] > 0) count_notes(&counter);
     if (metadata->has_tombstones) subtract_tombstones(&counter);
     /* Commands see blocks only if the marker exists. */
     if ((type == KEY_LIST || type == KEY_STREAM) &&
@@ -125,14 +147,19 @@ uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
     return counter.steps / STEPS_PER_UNIT;
 }
 
-/* Each pending entry and each consumer has two subkeys, and each needs the next level. */
-static bool has_whole_groups(const struct metadata *metadata, const uint64_t *sections)
+/* Each pending entry and each consumer has two subkeys, and each needs the next level. Only a group with an
+ * index can have pending entries without a consumer. */
+static bool has_whole_groups(const struct metadata *metadata,
+                             const struct consistency_counts *counts)
 {
+    const uint64_t *sections = counts->sections;
     const bool needs_notes = sections[ELEMENT_GROUP] > 0 || (metadata->flags & METADATA_HOLES) != 0;
     return sections[ELEMENT_PENDING] == sections[ELEMENT_OWNED] &&
            sections[ELEMENT_CONSUMER] == sections[ELEMENT_ALIAS] &&
-           (sections[ELEMENT_PENDING] == 0 || sections[ELEMENT_CONSUMER] > 0) &&
-           (sections[ELEMENT_CONSUMER] == 0 || sections[ELEMENT_GROUP] > 0) &&
+           counts->indexed_count <= sections[ELEMENT_PENDING] &&
+           (sections[ELEMENT_PENDING] == counts->indexed_count || sections[ELEMENT_CONSUMER] > 0) &&
+           (sections[ELEMENT_CONSUMER] + counts->indexed_count == 0 ||
+            sections[ELEMENT_GROUP] > 0) &&
            (!needs_notes || sections[ELEMENT_NOTES] > 0);
 }
 
@@ -144,7 +171,10 @@ const char *consistency_error(enum key_type type, const struct metadata *metadat
         return "its size differs from the number of its elements";
     if (type == KEY_ZSET && sections[ELEMENT_NAME] != sections[ELEMENT_SCORE])
         return "its members differ from its score index";
-    if (type == KEY_STREAM && !has_whole_groups(metadata, sections))
+    if (type == KEY_STREAM && !has_whole_groups(metadata, counts))
         return "its consumer groups or its record of deleted entries are incomplete";
+    if (counts->tagged[STREAM_TAG_RECORD - STREAM_TAG_SETTINGS] !=
+        counts->tagged[STREAM_TAG_QUEUE - STREAM_TAG_SETTINGS])
+        return "its deduplication records are incomplete";
     return counts->is_garbage ? "its elements are being deleted as garbage" : NULL;
 }

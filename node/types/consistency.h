@@ -7,6 +7,7 @@
 #define KV_TYPES_CONSISTENCY_H
 
 #include "storage/format/metadata.h"
+#include "storage/format/stream_notes.h"
 #include "storage/index/keydir.h"
 
 /* consistency_count() examines at most this many masks of a list or stream, and about as many blocks. */
@@ -14,6 +15,8 @@
 
 struct consistency_counts {
     uint64_t sections[ELEMENT_OWNED + 1]; /* The number of subkeys in each section. */
+    /* The subkeys of storage/format/stream_notes.h, which `sections` omits: those of delivery indexes, and by tag. */
+    uint64_t indexed_count, tagged[STREAM_TAG_QUEUE - STREAM_TAG_SETTINGS + 1];
     /* Bounds on the number of elements, including those in blocks and excluding those under range tombstones. They
      * differ only if the steps did not suffice. */
     int64_t live_min, live_max;

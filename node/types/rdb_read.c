@@ -25,7 +25,7 @@ enum { NODE_PLAIN = 1, NODE_PACKED };
 #define STREAM(since, consumer, group, end)                                                        \
     {                                                                                              \
         "(ss)llllllll(slll(888l)(" consumer "(88))" group ")" end, "", KEY_STREAM, RDB_PACK_NONE,  \
-            "a stream with idempotent producers or with released pending entries", since           \
+            NULL, since                                                                            \
     }
 
 static const struct rdb_format formats[] = {

@@ -1,10 +1,12 @@
 #include "node/types/rdb_stream.h"
 
 #include "node/types/rdb_inner.h"
+#include "storage/base/check.h"
 
 enum { FLAG_DELETED = 1, FLAG_SAME_FIELDS = 2 };
 enum { CODE_PLAIN = 19, VERSION_PLAIN = 10 };     /* Redis 7.0 */
 enum { CODE_GROUPED = 21, VERSION_GROUPED = 11 }; /* Redis 7.2 */
+enum { CODE_EXTENDED = 27 };                      /* Redis 8.8 */
 
 #define PACK_COUNT 100u
 /* Limits how much a pack may expand. Each entry gets a copy of its pack's field names. Redis puts 100 entries in a
@@ -184,11 +186,12 @@ static bool read_consumer(struct rdb_stream *stream, struct rdb_stream_item *ite
     return true;
 }
 
-static bool read_pending(struct rdb_stream *stream, struct rdb_stream_item *item)
+static bool read_pending(struct rdb_stream *stream, enum rdb_stream_kind kind,
+                         struct rdb_stream_item *item)
 {
     const struct stream_id id = read_raw_id(&stream->reader->in);
     struct pending_entry pending;
-    stream->owned_left--;
+    --*(kind == RDB_STREAM_PENDING ? &stream->owned_left : &stream->released_left);
     for (uint64_t low = 0, end = stream->index->size / sizeof pending; low < end;) {
         const uint64_t middle = low + (end - low) / 2;
         uint8_t *at = stream->index->data + middle * sizeof pending;
@@ -201,10 +204,8 @@ static bool read_pending(struct rdb_stream *stream, struct rdb_stream_item *item
         pending.is_owned = true;
         memcpy(at, &pending, sizeof pending);
         stream->unowned_count--;
-        *item = (struct rdb_stream_item){.kind = RDB_STREAM_PENDING,
-                                         .id = id,
-                                         .count = pending.count,
-                                         .time_ms = pending.time_ms};
+        *item = (struct rdb_stream_item){
+            .kind = kind, .id = id, .count = pending.count, .time_ms = pending.time_ms};
         return true;
     }
     return fail(stream, RDB_BAD);
@@ -214,20 +215,49 @@ static bool read_pending(struct rdb_stream *stream, struct rdb_stream_item *item
 static void end_group(struct rdb_stream *stream)
 {
     stream->is_in_group = false;
-    if (stream->reader->format->stream_encoding >= RDB_STREAM_8_8 &&
-        rdb_length(&stream->reader->in) != 0)
-        (void)fail(stream, RDB_UNSUPPORTED);
-    if (stream->unowned_count != 0) (void)fail(stream, RDB_BAD);
+    if (stream->reader->format->stream_encoding >= RDB_STREAM_8_8)
+        stream->released_left = rdb_length(&stream->reader->in);
+    if (stream->unowned_count != stream->released_left) (void)fail(stream, RDB_BAD);
 }
 
-/* Redis 8.6 stores two options for idempotent producers, the producers, and two counters. */
-static void end_stream(struct rdb_stream *stream)
+/* ---- idempotent producers -------------------------------------------------------------------------------- */
+
+static bool read_settings(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    stream->is_over = true;
-    for (uint32_t i = 0; i < 5 && stream->reader->format->stream_encoding >= RDB_STREAM_8_6; i++) {
-        if (rdb_length(&stream->reader->in) != 0 && i == 2) (void)fail(stream, RDB_UNSUPPORTED);
-    }
+    struct reader *in = &stream->reader->in;
+    struct stream_settings settings = {.duration_s = rdb_length(in)};
+    settings.record_max = rdb_length(in);
+    stream->has_settings = true;
+    stream->producers_left = rdb_length(in);
+    if (settings.duration_s == 0 || settings.duration_s > STREAM_DURATION_MAX ||
+        settings.record_max == 0 || settings.record_max > STREAM_RECORDS_MAX)
+        return fail(stream, RDB_BAD);
+    *item = (struct rdb_stream_item){.kind = RDB_STREAM_SETTINGS, .settings = settings};
+    return true;
 }
+
+static bool read_producer_item(struct rdb_stream *stream, struct rdb_stream_item *item)
+{
+    struct rdb_reader *reader = stream->reader;
+    if (!stream->has_settings) return read_settings(stream, item);
+    if (stream->records_left > 0) {
+        *item = (struct rdb_stream_item){.kind = RDB_STREAM_RECORD, .bytes = read_name(reader)};
+        item->id = read_id(&reader->in);
+        stream->records_left--;
+    } else if (stream->producers_left > 0) {
+        *item = (struct rdb_stream_item){.kind = RDB_STREAM_PRODUCER, .bytes = read_name(reader)};
+        item->count = stream->records_left = rdb_length(&reader->in);
+        stream->producers_left--;
+    } else {
+        *item = (struct rdb_stream_item){.kind = RDB_STREAM_COUNTERS};
+        item->counters.added_count = rdb_length(&reader->in);
+        item->counters.duplicate_count = rdb_length(&reader->in);
+        stream->is_over = true;
+    }
+    return true;
+}
+
+/* ---- all items ------------------------------------------------------------------------------------------- */
 
 /* Returns false if this step produced no item. */
 static bool step(struct rdb_stream *stream, struct rdb_stream_item *item)
@@ -240,14 +270,16 @@ static bool step(struct rdb_stream *stream, struct rdb_stream_item *item)
         begin_pack(stream);
         return false;
     }
-    if (stream->owned_left > 0) return read_pending(stream, item);
+    if (stream->owned_left > 0) return read_pending(stream, RDB_STREAM_PENDING, item);
+    if (stream->released_left > 0) return read_pending(stream, RDB_STREAM_RELEASED, item);
     if (stream->consumers_left > 0) return read_consumer(stream, item);
     if (stream->is_in_group) {
         end_group(stream);
         return false;
     }
     if (stream->groups_left > 0) return read_group(stream, item);
-    end_stream(stream);
+    if (reader->format->stream_encoding >= RDB_STREAM_8_6) return read_producer_item(stream, item);
+    stream->is_over = true;
     return false;
 }
 
@@ -343,9 +375,11 @@ static void close_pack(struct rdb_stream_writer *writer)
 void rdb_stream_write_begin(struct rdb_stream_writer *writer, uint64_t entry_count,
                             bool has_active_times)
 {
-    writer->has_active_times = has_active_times;
+    const uint8_t code = has_active_times ? CODE_GROUPED : CODE_PLAIN;
+    writer->has_active_times = has_active_times || writer->is_extended;
+    writer->has_short_backlen |= writer->is_extended;
     writer->left = entry_count;
-    rdb_put_code(&writer->to, has_active_times ? CODE_GROUPED : CODE_PLAIN);
+    rdb_put_code(&writer->to, writer->is_extended ? CODE_EXTENDED : code);
     rdb_put_length(writer->to.out, (entry_count + PACK_COUNT - 1) / PACK_COUNT);
 }
 
@@ -394,20 +428,38 @@ void rdb_stream_write_count(const struct rdb_stream_writer *writer, uint64_t cou
 void rdb_stream_write(const struct rdb_stream_writer *writer, const struct rdb_stream_item *item)
 {
     struct buf *out = writer->to.out;
-    if (item->kind == RDB_STREAM_PENDING) {
-        rdb_stream_write_id(writer, item->id);
-    } else {
+    switch (item->kind) {
+    case RDB_STREAM_GROUP:
         rdb_put_string(&writer->to, item->bytes);
-    }
-    if (item->kind == RDB_STREAM_GROUP) {
         put_id(out, item->id);
-    } else {
-        buf_u64(out, (uint64_t)item->time_ms);
-    }
-    if (item->kind == RDB_STREAM_CONSUMER) {
-        if (writer->has_active_times) buf_u64(out, (uint64_t)item->active_ms);
-    } else {
         rdb_put_length(out, item->count);
+        break;
+    case RDB_STREAM_CONSUMER:
+        rdb_put_string(&writer->to, item->bytes);
+        buf_u64(out, (uint64_t)item->time_ms);
+        if (writer->has_active_times) buf_u64(out, (uint64_t)item->active_ms);
+        break;
+    case RDB_STREAM_PENDING:
+        rdb_stream_write_id(writer, item->id);
+        buf_u64(out, item->time_ms > 0 ? (uint64_t)item->time_ms : 0); /* A released entry has 0. */
+        rdb_put_length(out, item->count);
+        break;
+    case RDB_STREAM_SETTINGS:
+        rdb_put_length(out, item->settings.duration_s);
+        rdb_put_length(out, item->settings.record_max);
+        break;
+    case RDB_STREAM_PRODUCER:
+        rdb_put_string(&writer->to, item->bytes);
+        rdb_put_length(out, item->count);
+        break;
+    case RDB_STREAM_RECORD:
+        rdb_put_string(&writer->to, item->bytes);
+        put_id(out, item->id);
+        break;
+    default:
+        CHECK(item->kind == RDB_STREAM_COUNTERS);
+        rdb_put_length(out, item->counters.added_count);
+        rdb_put_length(out, item->counters.duplicate_count);
     }
 }
 
@@ -418,6 +470,7 @@ void rdb_stream_write_id(const struct rdb_stream_writer *writer, struct stream_i
 
 void rdb_stream_write_end(const struct rdb_stream_writer *writer)
 {
-    rdb_payload_seal(writer->to.out, writer->has_active_times ? VERSION_GROUPED : VERSION_PLAIN,
+    const uint16_t version = writer->has_active_times ? VERSION_GROUPED : VERSION_PLAIN;
+    rdb_payload_seal(writer->to.out, writer->is_extended ? RDB_VERSION_REDIS : version,
                      writer->to.room);
 }

@@ -4,6 +4,10 @@
  *   (id, pack)   count, last id, first id, highest deleted id, count of all that were added
  *   (name, last id, entries read, (id, time, deliveries), (name, seen, active, (id)))
  *
+ * Redis 8.8 ends each group with its released entries, (id). Since 8.6, the stream ends with:
+ *
+ *   duration, records per producer, (producer id, (idempotent id, id)), records added, duplicates
+ *
  * A pack is a listpack: entry count, deleted count, (field), 0. Then for each entry: flags, the offsets of both
  * halves of its id from the pack's id, (field, value) or only values for the pack's fields, and the number of these
  * items. Times are Unix times, and -1 means never. */
@@ -11,14 +15,21 @@
 #define KV_TYPES_RDB_STREAM_H
 
 #include "node/types/rdb.h"
+#include "storage/format/stream_notes.h"
 
-/* Items come in this order: all entries, the head, then each group with its consumers and their pending entries. */
+/* Items come in this order: all entries, the head, then each group with its consumers and their pending entries,
+ * and its released entries. In Redis 8, the settings, each producer with its records, and the counters follow. */
 enum rdb_stream_kind {
     RDB_STREAM_ENTRY,
     RDB_STREAM_HEAD,
     RDB_STREAM_GROUP,
     RDB_STREAM_CONSUMER,
     RDB_STREAM_PENDING,
+    RDB_STREAM_RELEASED,
+    RDB_STREAM_SETTINGS,
+    RDB_STREAM_PRODUCER,
+    RDB_STREAM_RECORD,
+    RDB_STREAM_COUNTERS,
 };
 
 /* Fields that do not apply to the kind are zero. */
@@ -26,9 +37,12 @@ struct rdb_stream_item {
     enum rdb_stream_kind kind;
     struct stream_id id; /* For the head and for a group: the last id. */
     struct slice bytes;  /* The value of an entry (storage/format/stream.h), or a name. */
-    uint64_t count;      /* Entries added, entries read by a group, or deliveries. */
+    uint64_t
+        count; /* Entries added, entries read by a group, deliveries, or a producer's records. */
     struct stream_id deleted;
     int64_t time_ms, active_ms;
+    struct stream_settings settings;
+    struct stream_counters counters;
 };
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
@@ -37,7 +51,7 @@ struct rdb_stream_item {
 struct rdb_stream {
     struct rdb_reader *reader; /* A started reader whose type is KEY_STREAM. */
     struct buf *index;         /* The caller's buffer for the pending entries of one group. */
-    bool has_head, is_in_group, is_over;
+    bool has_head, is_in_group, has_settings, is_over;
     /* Within a pack. */
     struct stream_id base;
     struct rdb_pack fields;
@@ -46,10 +60,11 @@ struct rdb_stream {
     struct stream_id top;
     /* After the head. */
     struct slice groups; /* All bytes after the head. */
-    uint64_t groups_left, consumers_left, owned_left, unowned_count;
+    uint64_t groups_left, consumers_left, owned_left, released_left, unowned_count;
+    uint64_t producers_left, records_left;
 };
 
-/* Like rdb_read(). Entry ids ascend, and each pending entry has one consumer. Names may repeat. */
+/* Like rdb_read(). Entry ids ascend, and each pending entry has one consumer or is released. Names may repeat. */
 bool rdb_stream_read(struct rdb_stream *stream, struct rdb_stream_item *item);
 /* True if the encoding does not store how many entries each group has read. */
 bool rdb_stream_is_old(const struct rdb_reader *reader);
@@ -63,6 +78,7 @@ struct rdb_stream_writer {
     struct rdb_writer to;
     struct buf *pack;      /* The caller's buffer. */
     bool has_active_times; /* The encoding of Redis 7.2 instead of 7.0. */
+    bool is_extended;      /* That of Redis 8.8. The caller sets it before the first call. */
     /* Redis 8.8 and Valkey 9.1 use one byte less for the backlen of an item of 2^14 - 1 or 2^21 - 1 bytes. */
     bool has_short_backlen;
     uint64_t left, pack_left, item_count;

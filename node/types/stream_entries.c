@@ -1,5 +1,8 @@
 #include "node/types/stream_entries.h"
 
+#include "node/engine/cluster_version.h"
+#include "raft/wire.h"
+
 #define KEY_SIZE (1u + STREAM_ID_SIZE)
 
 static const uint8_t notes_key = ELEMENT_NOTES;
@@ -25,6 +28,20 @@ void stream_entries_change(const struct entries *stream, enum metadata_event eve
     collection_event(stream->collection, event);
     collection_change(stream->collection);
     if (!stream_entries_exist(stream)) collection_raw_begin(stream->collection);
+}
+
+bool stream_entries_may_extend(struct eval *eval)
+{
+    return cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS);
+}
+
+void stream_entries_require_extensions(struct eval *eval)
+{
+    if (!eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
+                             "ERR released stream entries (XNACK) and idempotent producers (IDMP) "
+                             "require that all members run release 0.5 or newer: finish the "
+                             "upgrade, see kvctl status"))
+        task_abort(eval);
 }
 
 /* Also writes a trailing zero byte: including it gives the key's immediate successor. */

@@ -27,6 +27,9 @@ static inline bool stream_entries_exist(const struct entries *stream)
 }
 /* Announces a change to the metadata, caused by @event. Creates the stream if it does not exist. */
 void stream_entries_change(const struct entries *stream, enum metadata_event event);
+/* Whether all members can read the subkeys of storage/format/stream_notes.h. The second ends the task otherwise. */
+bool stream_entries_may_extend(struct eval *eval);
+void stream_entries_require_extensions(struct eval *eval);
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
 

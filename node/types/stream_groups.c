@@ -2,8 +2,11 @@
 
 #include <inttypes.h>
 
+#include "storage/format/stream_notes.h"
+
 #define NUMBERED_SIZE 9u /* A section byte and a number. */
 #define ID_KEY_SIZE (NUMBERED_SIZE + STREAM_ID_SIZE)
+#define INDEX_KEY_SIZE (ID_KEY_SIZE + 16u)
 #define SHORT_SIZE 64u
 
 /* A buffer for a key. */
@@ -27,6 +30,16 @@ static struct slice id_key(struct key *key, uint8_t section, uint64_t number, st
     stream_id_put(key->bytes + NUMBERED_SIZE, id);
     key->bytes[ID_KEY_SIZE] = 0;
     return slice_of(key->bytes, ID_KEY_SIZE);
+}
+
+static struct slice index_key(struct key *key, const struct group *group,
+                              const struct pending *pending)
+{
+    uint8_t *at = key->bytes + numbered_key(key, ELEMENT_NOTES, group->is.number).size;
+    put_u64(at, __builtin_bswap64((uint64_t)pending->is.delivered_ms + STREAM_TIME_BIAS));
+    put_u64(at + 8, __builtin_bswap64(pending->sequence));
+    stream_id_put(at + 16, pending->id);
+    return slice_of(key->bytes, INDEX_KEY_SIZE);
 }
 
 /* Appends @name to the first @size bytes of @key. An overlong name is truncated to a length that matches nothing. */
@@ -61,17 +74,26 @@ static void check_name(struct eval *eval, struct slice name)
     task_abort(eval);
 }
 
-/* Reads the next pair of @walk. The value must have @size bytes. @rest receives the key without its first @skip
- * bytes. */
-static bool next_record(const struct entries *stream, struct collection_raw_walk *walk,
-                        uint64_t skip, struct slice *rest, void *value, uint64_t size)
+/* Stores @record, followed by @trailer unless that is 0. */
+static void put_record(const struct group *group, struct slice key, struct slice record,
+                       uint64_t trailer, bool is_new)
 {
-    struct collection_pair pair;
-    if (!collection_raw_next(walk, &pair)) return false;
-    if (pair.key.size < skip || pair.value.size != size) collection_raw_fail(stream->collection);
-    *rest = slice_of(pair.key.data + skip, pair.key.size - skip);
-    memcpy(value, pair.value.data, size);
-    return true;
+    uint8_t value[sizeof(struct stream_group) + sizeof trailer];
+    memcpy(value, record.data, record.size);
+    put_u64(value + record.size, trailer);
+    collection_raw_put(group->stream->collection, key,
+                       slice_of(value, record.size + (trailer != 0 ? sizeof trailer : 0)), is_new);
+}
+
+/* Removes the pending entries of consumer @number, and returns how many there were. */
+static uint64_t remove_owned(const struct group *group, uint64_t number)
+{
+    uint64_t count = 0;
+    struct collection_raw_walk *walk = stream_groups_walk_pending(
+        stream_groups_all_pending(group, number), UINT64_MAX, 0, NULL);
+    for (struct pending pending; stream_groups_next_pending(group, walk, &pending); count++)
+        stream_groups_remove_pending(group, &pending);
+    return count;
 }
 
 /* ---- groups ---------------------------------------------------------------------------------------------- */
@@ -80,8 +102,8 @@ bool stream_groups_find(const struct entries *stream, struct slice name, struct 
 {
     struct key key;
     *group = (struct group){.stream = stream, .name = name};
-    return collection_raw_read(stream->collection, group_key(&key, group), &group->is,
-                               sizeof group->is);
+    return collection_raw_read_extended(stream->collection, group_key(&key, group), &group->is,
+                                        sizeof group->is, &group->has_index);
 }
 
 void stream_groups_add(struct group *group)
@@ -94,8 +116,8 @@ void stream_groups_add(struct group *group)
 void stream_groups_put(const struct group *group)
 {
     struct key key;
-    collection_raw_put(group->stream->collection, group_key(&key, group),
-                       slice_of(&group->is, sizeof group->is), false);
+    put_record(group, group_key(&key, group), slice_of(&group->is, sizeof group->is),
+               group->has_index, false);
 }
 
 void stream_groups_remove(const struct group *group)
@@ -105,6 +127,7 @@ void stream_groups_remove(const struct group *group)
     struct collection_raw_walk *walk = stream_groups_walk_consumers(group, NULL);
     while (stream_groups_next_consumer(group, walk, &consumer))
         (void)stream_groups_remove_consumer(&consumer);
+    if (group->has_index) (void)remove_owned(group, group->is.number);
     collection_raw_delete(group->stream->collection, group_key(&key, group));
 }
 
@@ -127,8 +150,13 @@ struct collection_raw_walk *stream_groups_walk(const struct entries *stream, uin
 bool stream_groups_next(const struct entries *stream, struct collection_raw_walk *walk,
                         struct group *group)
 {
+    struct collection_pair pair;
+    if (!collection_raw_next(walk, &pair)) return false;
     group->stream = stream;
-    return next_record(stream, walk, 1, &group->name, &group->is, sizeof group->is);
+    group->name = slice_of(pair.key.data + 1, pair.key.size - 1);
+    if (!stream_notes_decode(pair.value, &group->is, sizeof group->is, &group->has_index))
+        collection_raw_fail(stream->collection);
+    return true;
 }
 
 /* ---- group progress and lag -------------------------------------------------------------------------------- */
@@ -224,13 +252,8 @@ void stream_groups_put_consumer(const struct consumer *consumer)
 uint64_t stream_groups_remove_consumer(const struct consumer *consumer)
 {
     struct key key;
-    struct pending pending;
-    uint64_t count = 0;
     const struct group *group = consumer->group;
-    struct collection_raw_walk *walk = stream_groups_walk_pending(
-        stream_groups_all_pending(group, consumer->is.number), UINT64_MAX, 0, NULL);
-    for (; stream_groups_next_pending(group, walk, &pending); count++)
-        stream_groups_remove_pending(group, &pending);
+    const uint64_t count = remove_owned(group, consumer->is.number);
     collection_raw_delete(group->stream->collection,
                           numbered_key(&key, ELEMENT_ALIAS, consumer->is.number));
     collection_raw_delete(group->stream->collection, consumer_key(&key, consumer));
@@ -259,9 +282,14 @@ struct collection_raw_walk *stream_groups_walk_consumers(const struct group *gro
 bool stream_groups_next_consumer(const struct group *group, struct collection_raw_walk *walk,
                                  struct consumer *consumer)
 {
+    struct collection_pair pair;
+    if (!collection_raw_next(walk, &pair)) return false;
+    if (pair.key.size < NUMBERED_SIZE || pair.value.size != sizeof consumer->is)
+        collection_raw_fail(group->stream->collection);
     consumer->group = group;
-    return next_record(group->stream, walk, NUMBERED_SIZE, &consumer->name, &consumer->is,
-                       sizeof consumer->is);
+    consumer->name = slice_of(pair.key.data + NUMBERED_SIZE, pair.key.size - NUMBERED_SIZE);
+    memcpy(&consumer->is, pair.value.data, sizeof consumer->is);
+    return true;
 }
 
 struct slice stream_groups_consumer_name(const struct group *group, uint64_t number)
@@ -269,6 +297,7 @@ struct slice stream_groups_consumer_name(const struct group *group, uint64_t num
     struct key key;
     struct slice name;
     struct collection *collection = group->stream->collection;
+    if (number == group->is.number) return slice_text("");
     if (!collection_raw_get(collection, numbered_key(&key, ELEMENT_ALIAS, number), &name))
         collection_raw_fail(collection);
     return name;
@@ -281,19 +310,41 @@ bool stream_groups_find_pending(const struct group *group, struct stream_id id,
 {
     struct key key;
     *pending = (struct pending){.id = id};
-    return collection_raw_read(group->stream->collection,
-                               id_key(&key, ELEMENT_PENDING, group->is.number, id), &pending->is,
-                               sizeof pending->is);
+    return collection_raw_read_extended(group->stream->collection,
+                                        id_key(&key, ELEMENT_PENDING, group->is.number, id),
+                                        &pending->is, sizeof pending->is, &pending->sequence);
 }
 
-void stream_groups_assign(const struct group *group, struct pending *pending, uint64_t number)
+static void remove_from_index(const struct group *group, const struct pending *pending)
+{
+    struct key key;
+    if (pending->sequence != 0)
+        collection_raw_delete(group->stream->collection, index_key(&key, group, pending));
+}
+
+/* Writes the PENDING subkey, and its place in the index. */
+static void put_pending(const struct group *group, const struct pending *pending, bool is_new)
+{
+    struct key key;
+    put_record(group, id_key(&key, ELEMENT_PENDING, group->is.number, pending->id),
+               slice_of(&pending->is, sizeof pending->is), pending->sequence, is_new);
+    if (pending->sequence != 0)
+        collection_raw_put(group->stream->collection, index_key(&key, group, pending),
+                           (struct slice){0}, true);
+}
+
+void stream_groups_assign(const struct group *group, struct pending *pending,
+                          struct stream_pending state)
 {
     struct key key;
     struct collection *collection = group->stream->collection;
     const uint64_t before = pending->is.consumer;
-    pending->is.consumer = number;
-    collection_raw_put(collection, id_key(&key, ELEMENT_PENDING, group->is.number, pending->id),
-                       slice_of(&pending->is, sizeof pending->is), before == 0);
+    const uint64_t number = state.consumer;
+    remove_from_index(group, pending);
+    pending->is = state;
+    if (group->has_index) pending->sequence = stream_entries_new_number(group->stream);
+    put_pending(group, pending, before == 0);
+
     if (before == number) return;
     if (before != 0)
         collection_raw_delete(collection, id_key(&key, ELEMENT_OWNED, before, pending->id));
@@ -301,10 +352,19 @@ void stream_groups_assign(const struct group *group, struct pending *pending, ui
                        (struct slice){0}, true);
 }
 
+void stream_groups_release(const struct group *group, struct pending *pending,
+                           uint64_t delivery_count)
+{
+    CHECK(group->has_index);
+    stream_groups_assign(group, pending,
+                         (struct stream_pending){group->is.number, STREAM_NEVER, delivery_count});
+}
+
 void stream_groups_remove_pending(const struct group *group, const struct pending *pending)
 {
     struct key key;
     struct collection *collection = group->stream->collection;
+    remove_from_index(group, pending);
     collection_raw_delete(collection, id_key(&key, ELEMENT_PENDING, group->is.number, pending->id));
     collection_raw_delete(collection,
                           id_key(&key, ELEMENT_OWNED, pending->is.consumer, pending->id));
@@ -342,10 +402,90 @@ bool stream_groups_next_pending(const struct group *group, struct collection_raw
     if (!collection_raw_next(walk, &pair)) return false;
     if (pair.key.size != ID_KEY_SIZE) collection_raw_fail(collection);
     pending->id = stream_id_at(pair.key.data + NUMBERED_SIZE);
-    if (pair.value.size == sizeof pending->is) {
-        memcpy(&pending->is, pair.value.data, sizeof pending->is);
-    } else if (!stream_groups_find_pending(group, pending->id, pending)) {
+    if (!stream_notes_decode(pair.value, &pending->is, sizeof pending->is, &pending->sequence) &&
+        !stream_groups_find_pending(group, pending->id, pending))
         collection_raw_fail(collection);
-    }
     return true;
+}
+
+uint64_t stream_groups_count_released(const struct group *group)
+{
+    if (!group->has_index) return 0;
+    return stream_groups_count_pending(stream_groups_all_pending(group, group->is.number));
+}
+
+/* ---- the delivery index ---------------------------------------------------------------------------------- */
+
+void stream_groups_index(struct group *group)
+{
+    if (group->has_index) return;
+    stream_entries_require_extensions(group->stream->eval);
+    group->has_index = 1;
+    stream_groups_put(group);
+
+    /* The order of the earlier deliveries within a millisecond is unknown, so their ids decide. */
+    const uint64_t sequence = stream_entries_new_number(group->stream);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(
+        stream_groups_all_pending(group, 0), UINT64_MAX, WALK_NAMES, NULL);
+    for (struct pending pending; stream_groups_next_pending(group, walk, &pending);) {
+        pending.sequence = sequence;
+        put_pending(group, &pending, false);
+    }
+}
+
+static int compare_delivery_times(const void *a, const void *b, void *context)
+{
+    const int64_t a_ms = ((const struct pending *)a)->is.delivered_ms;
+    const int64_t b_ms = ((const struct pending *)b)->is.delivered_ms;
+    (void)context;
+    return (a_ms > b_ms) - (a_ms < b_ms);
+}
+
+static void sort_deliveries(struct stream_groups_deliveries *all)
+{
+    struct eval *eval = all->group->stream->eval;
+    uint64_t count = 0;
+    struct collection_raw_walk *walk = stream_groups_walk_pending(
+        stream_groups_all_pending(all->group, 0), UINT64_MAX, WALK_NAMES, &count);
+    all->sorted = task_alloc(eval, count * sizeof *all->sorted);
+    while (all->count < count &&
+           stream_groups_next_pending(all->group, walk, &all->sorted[all->count]))
+        all->count++;
+    task_sort(eval, all->sorted, all->count, sizeof *all->sorted, compare_delivery_times, NULL);
+}
+
+struct stream_groups_deliveries stream_groups_deliveries(const struct group *group)
+{
+    struct key keys[2];
+    struct stream_groups_deliveries all = {.group = group};
+    const struct collection_span span = {
+        numbered_key(&keys[0], ELEMENT_NOTES, group->is.number),
+        numbered_key(&keys[1], ELEMENT_NOTES, group->is.number + 1)};
+    if (group->has_index) {
+        all.walk = collection_raw_walk(group->stream->collection, span, UINT64_MAX, WALK_NAMES,
+                                       NULL);
+    } else {
+        sort_deliveries(&all);
+    }
+    return all;
+}
+
+bool stream_groups_next_delivery(struct stream_groups_deliveries *deliveries,
+                                 struct pending *pending)
+{
+    const struct group *group = deliveries->group;
+    struct collection_pair pair;
+    if (deliveries->at < deliveries->count) {
+        *pending = deliveries->sorted[deliveries->at++];
+        return true;
+    }
+    while (deliveries->walk != NULL && collection_raw_next(deliveries->walk, &pair)) {
+        if (pair.key.size != INDEX_KEY_SIZE) collection_raw_fail(group->stream->collection);
+        const uint8_t *id = pair.key.data + INDEX_KEY_SIZE - STREAM_ID_SIZE;
+        /* The walk may return a place that this task has vacated. */
+        if (stream_groups_find_pending(group, stream_id_at(id), pending) &&
+            pending->sequence == element_number(id - 8))
+            return true;
+    }
+    return false;
 }

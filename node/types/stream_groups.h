@@ -10,6 +10,7 @@ struct group {
     const struct entries *stream;
     struct slice name;
     struct stream_group is;
+    uint64_t has_index; /* 1: it has a delivery index (storage/format/stream_notes.h). */
 };
 
 struct consumer {
@@ -21,6 +22,7 @@ struct consumer {
 struct pending {
     struct stream_id id;
     struct stream_pending is;
+    uint64_t sequence; /* In the delivery index; 0: it is not there. */
 };
 
 /* ---- groups --------------------------------------------------------------------------------------------- */
@@ -58,7 +60,7 @@ struct collection_raw_walk *stream_groups_walk_consumers(const struct group *gro
                                                          uint64_t *count);
 bool stream_groups_next_consumer(const struct group *group, struct collection_raw_walk *walk,
                                  struct consumer *consumer);
-/* Returns the name of consumer @number, borrowed as in collection_raw_get(). */
+/* Returns the name of consumer @number, borrowed as in collection_raw_get(). It is empty for a released entry. */
 struct slice stream_groups_consumer_name(const struct group *group, uint64_t number);
 
 /* ---- pending entries ------------------------------------------------------------------------------------ */
@@ -66,8 +68,21 @@ struct slice stream_groups_consumer_name(const struct group *group, uint64_t num
 /* False if the entry is not pending; @pending then has the id and consumer 0. */
 bool stream_groups_find_pending(const struct group *group, struct stream_id id,
                                 struct pending *pending);
-/* Stores @pending and assigns it to consumer @number. */
-void stream_groups_assign(const struct group *group, struct pending *pending, uint64_t number);
+/* Replaces the state of @pending, which is as it was found, with @state. */
+void stream_groups_assign(const struct group *group, struct pending *pending,
+                          struct stream_pending state);
+/* Leaves @pending without a consumer, behind the other released entries. The group must have an index. */
+void stream_groups_release(const struct group *group, struct pending *pending,
+                           uint64_t delivery_count);
+static inline bool stream_groups_is_released(const struct pending *pending)
+{
+    return pending->is.delivered_ms == STREAM_NEVER;
+}
+/* The delivery count after one more delivery. It saturates at the count with which XNACK FATAL marks an entry. */
+static inline uint64_t stream_groups_next_count(const struct pending *pending)
+{
+    return pending->is.delivery_count + (pending->is.delivery_count != INT64_MAX);
+}
 void stream_groups_remove_pending(const struct group *group, const struct pending *pending);
 
 /* A group's pending entries from low to high inclusive. */
@@ -88,5 +103,23 @@ struct collection_raw_walk *stream_groups_walk_pending(struct stream_groups_rang
                                                        uint64_t *count);
 bool stream_groups_next_pending(const struct group *group, struct collection_raw_walk *walk,
                                 struct pending *pending);
+uint64_t stream_groups_count_released(const struct group *group);
+
+/* ---- the delivery index --------------------------------------------------------------------------------- */
+
+/* Gives the group an index unless it has one. Ends the task if a member is too old. */
+void stream_groups_index(struct group *group);
+
+/* Iterates over a group's pending entries: the released ones, then the others by descending idle time. Without an
+ * index, it sorts them first. */
+struct stream_groups_deliveries {
+    const struct group *group;
+    struct collection_raw_walk *walk; /* NULL: there is no index. */
+    struct pending *sorted;
+    uint64_t at, count;
+};
+struct stream_groups_deliveries stream_groups_deliveries(const struct group *group);
+bool stream_groups_next_delivery(struct stream_groups_deliveries *deliveries,
+                                 struct pending *pending);
 
 #endif

@@ -521,7 +521,7 @@ struct stream_id dataset_deleted_id(const struct dataset_collection *stream)
     struct dataset_cursor cursor = dataset_subkeys(stream, ELEMENT_NOTES, NULL);
     struct stream_notes notes;
     struct dataset_item item;
-    const bool has_notes = dataset_next(&cursor, &item) &&
+    const bool has_notes = dataset_next(&cursor, &item) && item.key.size == ELEMENT_PREFIX_SIZE &&
                            dataset_record(stream->dataset, &item, &notes, sizeof notes);
     return has_notes ? notes.deleted : (struct stream_id){0};
 }

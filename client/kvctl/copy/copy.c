@@ -144,7 +144,8 @@ static bool update_expiries(struct copy *copy, const struct verifier_key *key,
     struct rdb_reader reader;
     if (target->is_pipelined) return false; /* Its user may lack the commands below. */
     if (!verifier_exists(key) || source->content != key->copy.content ||
-        source->counters != key->copy.counters || due_ms < target_now_ms(target) + EXPIRY_MARGIN_MS)
+        source->counters != key->copy.counters || !ctl_digest_same_records(source, &key->copy) ||
+        due_ms < target_now_ms(target) + EXPIRY_MARGIN_MS)
         return false;
     if (copy->deadline_ms == 0 || due_ms < copy->deadline_ms) copy->deadline_ms = due_ms;
     target_add_expiry(target, key->key, entry->expiry_ms);

@@ -26,12 +26,31 @@ static const struct format {
     {"valkey", RDB_VERSION_VALKEY, RDB_VERSION_VALKEY, "Valkey 9.1 or newer"},
 };
 
+/* For a stream with encoder.is_extended. */
+static uint16_t version_of_extended(const struct mirror_walk *walk, const struct format *format)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    struct ctl_import *import = walk->mirror->import;
+    if (format == NULL) {
+        ctl_import_fail(import, CTL_REFUSED, "format",
+                        "the stream \"%s\" uses XNACK or IDMP; give --format redis (8.8 or newer) "
+                        "to keep their state, or --format redis7 or valkey to export without it",
+                        ctl_import_key_text(walk->item.key, text));
+    } else if (format->ambiguous_version == RDB_VERSION_REDIS) {
+        return RDB_VERSION_REDIS;
+    } else {
+        target_note_downgrade(import, walk->item.key);
+    }
+    return RDB_VERSION_7_0;
+}
+
 /* @format is NULL without the option. */
 static uint16_t version_of_key(const struct mirror_walk *walk, const struct format *format)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = walk->mirror->import;
-    const uint16_t version = encoder_version_of(&walk->mirror->encoder, walk->stored, &walk->item);
+    uint16_t version = encoder_version_of(&walk->mirror->encoder, walk->stored, &walk->item);
+    if (walk->mirror->encoder.is_extended) version = version_of_extended(walk, format);
     if (version == RDB_VERSION_7_4) {
         if (format != NULL) return format->field_ttl_version;
         ctl_import_fail(

@@ -64,6 +64,7 @@ struct ctl_import {
     char type_name[RDB_NAME_SIZE];      /* of the last unsupported value */
     void (*on_exchange)(void *context); /* Called between exchanges with the target; may be NULL. */
     void *context;
+    bool has_noted_downgrade; /* See target_note_downgrade(). */
 };
 
 /* ---- ctl_import.c: start and finish ---------------------------------------------------------- */

@@ -1,5 +1,6 @@
 #include "client/kvctl/copy/ctl_import_digest.h"
 
+#include "client/kvctl/copy/stream_state.h"
 #include "client/kvctl/copy/target.h"
 #include "storage/base/hash.h"
 #include "storage/format/compress.h"
@@ -155,12 +156,39 @@ void ctl_digest_end_string(struct ctl_digest *digest, uint64_t size)
     digest->cost.memory = inline_size(digest->cost.size);
 }
 
+/* The counters are omitted, because no command sets them. */
+static void add_producer_item(struct ctl_digest *digest, const struct rdb_stream_item *item)
+{
+    if (item->kind == RDB_STREAM_SETTINGS) {
+        digest->record_duration_s = item->settings.duration_s;
+        if (!stream_notes_same_settings(item->settings, STREAM_SETTINGS_DEFAULT))
+            digest->content = digest->lasting += hash64(&item->settings, sizeof item->settings);
+    } else if (item->kind == RDB_STREAM_PRODUCER) {
+        digest->producer = hash_of(item->bytes);
+    } else if (item->kind == RDB_STREAM_RECORD) {
+        const uint64_t parts[] = {digest->producer, hash_of(item->bytes), item->id.ms,
+                                  item->id.sequence};
+        if (item->id.ms >=
+            stream_notes_oldest_live(digest->record_duration_s, digest->horizon_ms).ms)
+            digest->records += hash64(parts, sizeof parts);
+        count_element(digest, KEY_STREAM, &(struct element){.value = item->bytes});
+    }
+}
+
 void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item *item)
 {
+    if (item->kind >= RDB_STREAM_SETTINGS) {
+        if (!digest->ignores_producers) add_producer_item(digest, item);
+        return;
+    }
     const uint64_t bytes = hash_of(item->bytes);
     const bool is_pending = item->kind == RDB_STREAM_PENDING;
     if (item->kind == RDB_STREAM_GROUP) digest->group = bytes;
     if (item->kind == RDB_STREAM_CONSUMER) digest->consumer = bytes;
+    /* On the target, the placeholder outlives its entries. */
+    if (item->kind == RDB_STREAM_CONSUMER &&
+        slice_equal(item->bytes, slice_text(STREAM_STATE_PLACEHOLDER)))
+        return;
     const uint64_t group = item->kind >= RDB_STREAM_GROUP ? digest->group : 0;
     const uint64_t parts[] = {item->kind,
                               item->id.ms,
@@ -168,7 +196,7 @@ void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item
                               bytes,
                               group,
                               is_pending ? digest->consumer : 0,
-                              is_pending ? item->count : 0};
+                              is_pending || item->kind == RDB_STREAM_RELEASED ? item->count : 0};
     digest->content = digest->lasting += hash64(parts, sizeof parts);
     count_element(digest, KEY_STREAM, &(struct element){.value = item->bytes});
     if (item->kind != RDB_STREAM_HEAD && item->kind != RDB_STREAM_GROUP) return;
@@ -213,11 +241,16 @@ static bool expires_entirely(const struct ctl_digest *digest)
     return digest->lasting == 0 || ctl_digest_is_expiring(digest, digest->expiry_ms);
 }
 
+bool ctl_digest_same_records(const struct ctl_digest *source, const struct ctl_digest *copy)
+{
+    return copy->lacks_records || source->records == copy->records;
+}
+
 enum ctl_match ctl_digest_compare(const struct ctl_digest *source, const struct ctl_digest *copy,
                                   uint64_t tolerance_ms)
 {
     CHECK(source->horizon_ms == copy->horizon_ms);
-    if (source->lasting == copy->lasting &&
+    if (source->lasting == copy->lasting && ctl_digest_same_records(source, copy) &&
         (source->lacks_counters || source->counters == copy->counters) &&
         is_same_expiry(source->expiry_ms, copy->expiry_ms, tolerance_ms)) {
         return source->expiring == copy->expiring ? CTL_MATCH_EQUAL : CTL_MATCH_EXPIRING;

@@ -26,15 +26,19 @@ struct ctl_cost {
 
 /* The digest of a missing key is zero except for the horizon and the model. */
 struct ctl_digest {
-    uint64_t horizon_ms;      /* Unix time */
-    uint64_t expiry_ms;       /* of the key; 0: never */
-    uint64_t lasting;         /* sum over the elements that outlive the horizon */
-    uint64_t expiring;        /* sum over the elements that expire before it */
-    uint64_t counters;        /* sum over the counters of a stream */
-    bool lacks_counters;      /* Streams from before Redis 7 have no counters. */
-    uint64_t group, consumer; /* hashes of the most recently added names */
-    uint64_t content;         /* sum over all elements, without their expiry times */
-    uint64_t field_due_ms;    /* the earliest expiry of a field; 0: none */
+    uint64_t horizon_ms; /* Unix time */
+    uint64_t expiry_ms;  /* of the key; 0: never */
+    uint64_t lasting;    /* sum over the elements that outlive the horizon */
+    uint64_t expiring;   /* sum over the elements that expire before it */
+    uint64_t counters;   /* sum over the counters of a stream */
+    bool lacks_counters; /* Streams from before Redis 7 have no counters. */
+    uint64_t records;    /* sum over the deduplication records that outlive the horizon */
+    uint64_t record_duration_s;
+    bool lacks_records;     /* Only DUMP lists them. */
+    bool ignores_producers; /* The target receives neither the records nor their settings. */
+    uint64_t group, consumer, producer; /* hashes of the most recently added names */
+    uint64_t content;                   /* sum over all elements, without their expiry times */
+    uint64_t field_due_ms;              /* the earliest expiry of a field; 0: none */
     enum key_type type;
     uint64_t count, size; /* of the elements; each adds to the size, even if it is empty */
     const struct ctl_cost_model *model; /* NULL: the cost is not estimated. */
@@ -61,6 +65,8 @@ enum ctl_match {
     CTL_MATCH_EXPIRING, /* The keys differ only in data that expires before the horizon. */
     CTL_MATCH_DIFFERENT,
 };
+/* Whether two streams have the same deduplication records, as far as that is known. */
+bool ctl_digest_same_records(const struct ctl_digest *source, const struct ctl_digest *copy);
 /* Both digests must have the same horizon. The expiry times of the keys may differ by @tolerance_ms. */
 enum ctl_match ctl_digest_compare(const struct ctl_digest *source, const struct ctl_digest *copy,
                                   uint64_t tolerance_ms);

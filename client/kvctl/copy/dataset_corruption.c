@@ -11,6 +11,18 @@ static uint64_t count_section(const struct dataset_collection *collection, uint8
     return dataset_count(cursor);
 }
 
+static void count_notes(const struct dataset_collection *stream, struct consistency_counts *counts)
+{
+    struct dataset_cursor cursor = dataset_subkeys(stream, ELEMENT_NOTES, NULL);
+    for (struct dataset_item item; dataset_next(&cursor, &item);) {
+        const uint64_t number = stream_notes_number(item.key);
+        if (number == 0 || number > STREAM_TAG_QUEUE) continue;
+        counts->sections[ELEMENT_NOTES]--;
+        if (number < STREAM_TAG_SETTINGS) counts->indexed_count++;
+        if (number >= STREAM_TAG_SETTINGS) counts->tagged[number - STREAM_TAG_SETTINGS]++;
+    }
+}
+
 /* A garbage mark does not matter while all elements can be read. */
 const char *dataset_corruption(struct dataset *dataset, uint32_t database,
                                const struct dataset_item *item)
@@ -32,5 +44,6 @@ const char *dataset_corruption(struct dataset *dataset, uint32_t database,
         counts.sections[at] = count_section(&collection, at);
     for (uint8_t at = ELEMENT_NOTES; type == KEY_STREAM && at <= (uint8_t)ELEMENT_OWNED; at++)
         counts.sections[at] = count_section(&collection, at);
+    if (type == KEY_STREAM) count_notes(&collection, &counts);
     return dataset->error == NULL ? consistency_error(type, &collection.metadata, &counts) : NULL;
 }

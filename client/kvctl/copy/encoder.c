@@ -5,6 +5,7 @@
 
 #include "client/kvctl/copy/ctl_import.h"
 #include "client/kvctl/copy/entries.h"
+#include "client/kvctl/copy/stream_state.h"
 
 #define BUFFER_SIZE (4u * MIB)
 #define OPCODE_EXPIRY 252u
@@ -77,7 +78,7 @@ static void write_pending(struct stream *stream, uint64_t group)
     struct stream_pending pending;
     struct dataset_item item;
     while (next_id(&cursor, &item, &out.id) &&
-           dataset_record(dataset, &item, &pending, sizeof pending)) {
+           stream_state_read(dataset, &item, &pending, sizeof pending, NULL)) {
         out.count = pending.delivery_count;
         out.time_ms = dataset_stream_time(dataset, pending.delivered_ms);
         rdb_stream_write(&stream->writer, &out);
@@ -85,10 +86,48 @@ static void write_pending(struct stream *stream, uint64_t group)
     }
 }
 
-static void write_consumers(struct stream *stream, uint64_t group)
+static struct dataset_cursor owned_by(const struct stream *stream, uint64_t number)
+{
+    return dataset_subkeys(stream->collection, ELEMENT_OWNED, &number);
+}
+
+/* Writes the ids with which the next @count subkeys end. */
+static void write_ids(struct stream *stream, struct dataset_cursor cursor, uint64_t count)
+{
+    for (struct dataset_item item; count > 0; count--, flush_if_full(stream->encoder)) {
+        const bool exists = dataset_next(&cursor, &item) &&
+                            dataset_suffix(&cursor, &item).size >= STREAM_ID_SIZE;
+        if (!dataset_require(cursor.dataset, exists, BAD_STREAM)) return;
+        rdb_stream_write_id(&stream->writer,
+                            stream_id_at(item.key.data + item.key.size - STREAM_ID_SIZE));
+    }
+}
+
+/* A stream that was exported and imported again may already have the placeholder. */
+static bool has_placeholder(struct dataset_cursor consumers)
+{
+    for (struct dataset_item item; dataset_next(&consumers, &item);) {
+        if (slice_equal(dataset_suffix(&consumers, &item), slice_text(STREAM_STATE_PLACEHOLDER)))
+            return true;
+    }
+    return false;
+}
+
+/* The placeholder receives the @released_count released entries. */
+static void write_consumers(struct stream *stream, uint64_t group, uint64_t released_count)
 {
     struct dataset *dataset = stream->encoder->dataset;
-    struct dataset_cursor cursor = begin_list(stream, ELEMENT_CONSUMER, &group);
+    struct dataset_cursor cursor = dataset_subkeys(stream->collection, ELEMENT_CONSUMER, &group);
+    const struct rdb_stream_item placeholder = {.kind = RDB_STREAM_CONSUMER,
+                                                .bytes = slice_text(STREAM_STATE_PLACEHOLDER)};
+    const bool adds_placeholder = released_count > 0 && !has_placeholder(cursor);
+    rdb_stream_write_count(&stream->writer, dataset_count(cursor) + adds_placeholder);
+    if (adds_placeholder) {
+        rdb_stream_write(&stream->writer, &placeholder);
+        rdb_stream_write_count(&stream->writer, released_count);
+        write_ids(stream, owned_by(stream, group), released_count);
+    }
+
     struct stream_consumer consumer;
     struct dataset_item item;
     while (dataset_next(&cursor, &item) &&
@@ -99,9 +138,12 @@ static void write_consumers(struct stream *stream, uint64_t group)
             .time_ms = dataset_stream_time(dataset, consumer.seen_ms),
             .active_ms = dataset_stream_time(dataset, consumer.active_ms)};
         rdb_stream_write(&stream->writer, &out);
-        struct dataset_cursor owned = begin_list(stream, ELEMENT_OWNED, &consumer.number);
-        for (struct stream_id id; next_id(&owned, &item, &id); flush_if_full(stream->encoder))
-            rdb_stream_write_id(&stream->writer, id);
+        const uint64_t count = dataset_count(owned_by(stream, consumer.number));
+        const uint64_t extra_count = slice_equal(out.bytes, placeholder.bytes) ? released_count : 0;
+        rdb_stream_write_count(&stream->writer, count + extra_count);
+        write_ids(stream, owned_by(stream, consumer.number), count);
+        if (extra_count > 0) write_ids(stream, owned_by(stream, group), extra_count);
+        flush_if_full(stream->encoder);
     }
 }
 
@@ -111,15 +153,64 @@ static void write_groups(struct stream *stream)
     struct stream_group group;
     struct dataset_item item;
     while (dataset_next(&cursor, &item) &&
-           dataset_record(cursor.dataset, &item, &group, sizeof group)) {
+           stream_state_read(cursor.dataset, &item, &group, sizeof group, NULL)) {
         const struct rdb_stream_item out = {.kind = RDB_STREAM_GROUP,
                                             .bytes = dataset_suffix(&cursor, &item),
                                             .id = group.last,
                                             .count = (uint64_t)group.read_count};
         rdb_stream_write(&stream->writer, &out);
         write_pending(stream, group.number);
-        write_consumers(stream, group.number);
+        const uint64_t released_count = dataset_count(owned_by(stream, group.number));
+        write_consumers(stream, group.number, stream->writer.is_extended ? 0 : released_count);
+        if (!stream->writer.is_extended) continue;
+        rdb_stream_write_count(&stream->writer, released_count);
+        write_ids(stream, stream_state_notes(stream->collection, group.number), released_count);
     }
+}
+
+/* Appends the number of live records of each producer to @counts. */
+static void count_records(struct dataset_cursor cursor, uint64_t duration_s, struct buf *counts)
+{
+    uint64_t producer = 0;
+    for (struct stream_state_record record;
+         stream_state_next_record(&cursor, duration_s, &record);) {
+        if (counts->size == 0 || record.producer_number != producer) buf_u64(counts, 0);
+        uint8_t *count = counts->data + counts->size - sizeof(uint64_t);
+        put_u64(count, get_u64(count) + 1);
+        producer = record.producer_number;
+    }
+}
+
+static void write_producers(struct stream *stream)
+{
+    const struct rdb_stream_writer *writer = &stream->writer;
+    struct rdb_stream_item out = {.kind = RDB_STREAM_SETTINGS,
+                                  .settings = stream_state_settings(stream->collection),
+                                  .counters = stream_state_counters(stream->collection)};
+    const uint64_t duration_s = out.settings.duration_s;
+    struct dataset_cursor cursor = stream_state_notes(stream->collection, STREAM_TAG_QUEUE);
+    struct stream_state_record record;
+    struct buf counts = {0};
+    count_records(cursor, duration_s, &counts);
+    rdb_stream_write(writer, &out);
+    rdb_stream_write_count(writer, counts.size / sizeof(uint64_t));
+
+    for (uint64_t at = 0; at < counts.size; at += sizeof(uint64_t)) {
+        const uint64_t count = get_u64(counts.data + at);
+        for (uint64_t i = 0; i < count && stream_state_next_record(&cursor, duration_s, &record);
+             i++) {
+            const struct rdb_stream_item head = {
+                .kind = RDB_STREAM_PRODUCER, .bytes = record.producer, .count = count};
+            const struct rdb_stream_item item = {
+                .kind = RDB_STREAM_RECORD, .bytes = record.idempotent_id, .id = record.id};
+            if (i == 0) rdb_stream_write(writer, &head);
+            rdb_stream_write(writer, &item);
+            flush_if_full(stream->encoder);
+        }
+    }
+    out.kind = RDB_STREAM_COUNTERS;
+    rdb_stream_write(writer, &out);
+    buf_close(&counts);
 }
 
 static void write_stream(struct encoder *encoder, const struct dataset_collection *collection,
@@ -133,6 +224,8 @@ static void write_stream(struct encoder *encoder, const struct dataset_collectio
                                          .count = metadata->added_count,
                                          .deleted = dataset_deleted_id(collection)};
     struct stream_id first = {0};
+    encoder->is_extended = stream_state_is_extended(collection);
+    stream.writer.is_extended = encoder->version == RDB_VERSION_REDIS;
     stream.writer.has_short_backlen = encoder->version >= RDB_VERSION_REDIS;
     rdb_stream_write_begin(&stream.writer, metadata->count, encoder->version >= RDB_VERSION_7_2);
     for (struct element entry; entries_next(&cursor, &entry); flush_if_full(encoder)) {
@@ -149,6 +242,7 @@ static void write_stream(struct encoder *encoder, const struct dataset_collectio
     if (dataset->error != NULL) return;
     rdb_stream_write_head(&stream.writer, metadata->count, first, &head);
     write_groups(&stream);
+    if (stream.writer.is_extended) write_producers(&stream);
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
@@ -174,7 +268,7 @@ uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
     struct dataset *dataset = encoder->dataset;
     struct dataset_collection collection;
     uint64_t due_ms = 0;
-    encoder->is_ambiguous = false;
+    encoder->is_ambiguous = encoder->is_extended = false;
     if (item->type == KEY_JSON) return RDB_VERSION_4_0;
     if (dataset_is_expired(dataset, item->expiry_ms) ||
         (item->type != KEY_HASH && item->type != KEY_STREAM) ||
@@ -186,6 +280,7 @@ uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
     struct entries_cursor cursor = entries_all(&collection);
     for (struct element entry; entries_next(&cursor, &entry);)
         (void)dataset_require(dataset, inspect_entry(encoder, entry.value), BAD_STREAM);
+    encoder->is_extended = stream_state_is_extended(&collection);
     return RDB_VERSION_7_0;
 }
 
@@ -200,7 +295,7 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
                                 .key = has_key ? item->key : (struct slice){0},
                                 .is_valkey = encoder->version >= RDB_VERSION_VALKEY};
     uint64_t count = 1;
-    encoder->is_ambiguous = false;
+    encoder->is_ambiguous = encoder->is_extended = false;
     if (dataset_is_expired(dataset, item->expiry_ms)) return ENCODER_EXPIRED;
     if (key_type_is_collection(item->type) &&
         dataset_collection(dataset, database, item, &collection) && item->type != KEY_STREAM)

@@ -17,6 +17,7 @@ struct encoder {
     int error; /* The errno of the first failed write, or 0. */
     /* The last key is a stream with a string whose listpack encoding differs between Redis releases. */
     bool is_ambiguous;
+    bool is_extended; /* It is a stream for which stream_state_is_extended() holds. */
     uint64_t flushed_size, checksum; /* Of the bytes in the file. */
     struct buf out, pack;
     void *mapping;
@@ -29,7 +30,7 @@ enum encoder_result {
     ENCODER_FAILED,     /* See dataset.error and encoder.error. */
 };
 
-/* Returns the lowest RDB version of Redis that can store the key, and sets encoder.is_ambiguous. */
+/* Sets encoder.is_ambiguous and is_extended. Returns the lowest RDB version that can otherwise store the key. */
 uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
                             const struct dataset_item *item);
 /* Appends a key and its expiry as they appear in a file. */

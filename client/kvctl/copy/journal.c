@@ -4,6 +4,7 @@
 #include "storage/base/limits.h"
 #include "storage/format/effect.h"
 #include "storage/format/long_name.h"
+#include "storage/format/stream_notes.h"
 
 /* So many deleted blocks are recorded as entries. A patch is more likely to need the names in a block that has a mask
  * or a new pending entry. If it lacks them, the whole key is written. */
@@ -333,8 +334,11 @@ static void record_subkey(struct journal *journal, const struct effect *effect)
     if (section == ELEMENT_PENDING && effect->kind == EFFECT_PUT) record_delivery(journal, effect);
     if (find(*changes, effect->key) != NULL) return;
     if (section == ELEMENT_SCORE || section == ELEMENT_DUE || section == ELEMENT_OWNED) return;
+    const uint64_t tag = stream_notes_number(effect->key);
+    if (tag != 0 && tag < STREAM_TAG_SETTINGS) return; /* The PENDING subkey has the same change. */
     const bool exists = dataset_find(journal->dataset, effect->space, effect->key, &item);
-    if (exists && (section == ELEMENT_GROUP || section == ELEMENT_CONSUMER)) {
+    if (exists &&
+        (section == ELEMENT_GROUP || tag == STREAM_TAG_SETTINGS || section == ELEMENT_CONSUMER)) {
         struct reader value = reader_of(dataset_value(journal->dataset, &item));
         number = reader_u64(&value);
     }
@@ -345,7 +349,7 @@ static void record_subkey(struct journal *journal, const struct effect *effect)
     put(journal, changes, effect->key, slice_of(&number, exists ? sizeof number : 0));
     /* The subkeys of an expired stream are deleted by the garbage collector. */
     record_key(journal, database, key, false,
-               section >= ELEMENT_GROUP &&
+               (section >= ELEMENT_GROUP || tag != 0) &&
                    dataset_find(journal->dataset, space_of_keys(database), key, &item));
 }
 

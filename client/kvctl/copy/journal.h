@@ -24,7 +24,8 @@ struct journal_subkey {
     struct slice suffix; /* After the cursor's prefix. */
     struct slice key;
     bool existed, exists;
-    uint64_t number; /* That of a group or consumer, or an offset in journal.names. */
+    /* That of a group or consumer, the generation of a stream's settings, or an offset in journal.names. */
+    uint64_t number;
     struct dataset_item
         item; /* If it exists, and is not a list entry, a stream entry or a chunk. */
 };

@@ -2,6 +2,10 @@
  * added first and deleted last. A placeholder stands in for an entry that was both added and deleted. */
 #include "client/kvctl/copy/patch.h"
 
+#include <stdlib.h>
+
+#include "client/kvctl/copy/stream_state.h"
+
 #define BAD_STREAM "a stream is malformed"
 
 struct group {
@@ -24,7 +28,7 @@ static bool next_group(struct dataset_cursor *cursor, struct group *group)
     struct dataset_item item;
     if (!dataset_next(cursor, &item)) return false;
     group->name = dataset_suffix(cursor, &item);
-    return dataset_record(cursor->dataset, &item, &group->state, sizeof group->state);
+    return stream_state_read(cursor->dataset, &item, &group->state, sizeof group->state, NULL);
 }
 
 /* ---- what commands can express --------------------------------------------------------------- */
@@ -192,38 +196,157 @@ static void create_consumers(const struct patch *patch, const struct group *grou
     }
 }
 
-static void claim(const struct patch *patch, const struct group *group, struct stream_id id,
-                  const struct stream_pending *pending)
+struct delivery {
+    struct stream_id id;
+    struct stream_pending state;
+    uint64_t sequence;
+};
+
+static struct slice consumer_name(const struct patch *patch, uint64_t number)
 {
-    struct dataset *dataset = patch->collection.dataset;
-    struct dataset_cursor aliases = dataset_subkeys(&patch->collection, ELEMENT_ALIAS,
-                                                    &pending->consumer);
+    struct dataset_cursor aliases = dataset_subkeys(&patch->collection, ELEMENT_ALIAS, &number);
     struct dataset_item alias;
-    if (!dataset_require(dataset, dataset_next(&aliases, &alias), BAD_STREAM)) return;
-    const int64_t time_ms = dataset_stream_time(dataset, pending->delivered_ms);
-    target_add(patch->target,
-               TARGET_COMMAND("XCLAIM", patch->key, group->name, dataset_value(dataset, &alias),
-                              slice_text("0"), TARGET_ID(id), slice_text("TIME"),
-                              TARGET_NUMBER(time_ms), slice_text("RETRYCOUNT"),
-                              TARGET_NUMBER(pending->delivery_count), slice_text("FORCE"),
-                              slice_text("JUSTID")));
+    return dataset_require(aliases.dataset, dataset_next(&aliases, &alias), BAD_STREAM)
+               ? dataset_value(aliases.dataset, &alias)
+               : slice_text("");
 }
 
+static void deliver(const struct patch *patch, const struct group *group,
+                    const struct delivery *delivery)
+{
+    const struct stream_pending *state = &delivery->state;
+    const bool is_released = state->consumer == group->state.number;
+    if (is_released && target_has_stream_extensions(patch->target)) {
+        target_add_release(patch->target, patch->key, group->name, delivery->id,
+                           state->delivery_count);
+        return;
+    }
+    if (is_released) target_note_downgrade(patch->target->import, patch->key);
+    const struct slice consumer = is_released ? slice_text(STREAM_STATE_PLACEHOLDER)
+                                              : consumer_name(patch, state->consumer);
+    const int64_t time_ms = is_released ? 0
+                                        : dataset_stream_time(patch->collection.dataset,
+                                                              state->delivered_ms);
+    if (patch->collection.dataset->error != NULL) return;
+    target_add(patch->target,
+               TARGET_COMMAND("XCLAIM", patch->key, group->name, consumer, slice_text("0"),
+                              TARGET_ID(delivery->id), slice_text("TIME"), TARGET_NUMBER(time_ms),
+                              slice_text("RETRYCOUNT"), TARGET_NUMBER(state->delivery_count),
+                              slice_text("FORCE"), slice_text("JUSTID")));
+}
+
+static int compare_deliveries(const void *left, const void *right)
+{
+    const struct delivery *a = left;
+    const struct delivery *b = right;
+    if (a->sequence != b->sequence) return a->sequence < b->sequence ? -1 : 1;
+    return stream_id_compare(a->id, b->id);
+}
+
+/* Deliveries and releases are repeated in their order, which is the one in which CLAIM finds them. */
 static void update_pending(const struct patch *patch, const struct group *group)
 {
     struct journal_cursor cursor = patch_changes(patch, ELEMENT_PENDING, &group->state.number);
     struct journal_subkey change;
-    struct stream_pending pending;
-    for (struct stream_id id; next_id(&cursor, &change, &id);) {
-        if (change.exists &&
-            dataset_record(cursor.dataset, &change.item, &pending, sizeof pending)) {
-            claim(patch, group, id, &pending);
+    struct buf all = {0};
+    for (struct delivery next; next_id(&cursor, &change, &next.id);) {
+        if (change.exists && stream_state_read(cursor.dataset, &change.item, &next.state,
+                                               sizeof next.state, &next.sequence)) {
+            buf_append(&all, &next, sizeof next);
         } else if (change.existed) {
             target_add(patch->target,
-                       TARGET_COMMAND("XACK", patch->key, group->name, TARGET_ID(id)));
+                       TARGET_COMMAND("XACK", patch->key, group->name, TARGET_ID(next.id)));
         }
     }
+
+    struct delivery *deliveries = (void *)all.data;
+    const uint64_t count = all.size / sizeof *deliveries;
+    if (count > 1) qsort(deliveries, count, sizeof *deliveries, compare_deliveries);
+    for (uint64_t i = 0; i < count; i++) deliver(patch, group, &deliveries[i]);
+    buf_close(&all);
 }
+
+/* ---- deduplication records: the target evicts and expires them by the same rules ------------- */
+
+static struct journal_cursor changed_notes(const struct patch *patch, uint64_t tag)
+{
+    return patch_changes(patch, ELEMENT_NOTES, &tag);
+}
+
+/* Whether the target must drop its records and receive all again: after XCFGSET, or because no command replaces one. */
+static bool needs_all_records(const struct patch *patch)
+{
+    struct journal_subkey change;
+    struct journal_cursor cursor = changed_notes(patch, STREAM_TAG_SETTINGS);
+    if (journal_next_subkey(&cursor, &change) && !has_survived(cursor.dataset, &change))
+        return true;
+    for (cursor = changed_notes(patch, STREAM_TAG_RECORD); journal_next_subkey(&cursor, &change);) {
+        if (change.existed && change.exists) return true;
+    }
+    return false;
+}
+
+/* The live records that the target lacks. */
+struct new_records {
+    struct stream_settings settings;
+    bool is_all;
+    struct dataset_cursor all;
+    struct journal_cursor changes;
+};
+
+static struct new_records new_records_of(const struct patch *patch)
+{
+    return (struct new_records){.settings = stream_state_settings(&patch->collection),
+                                .is_all = needs_all_records(patch),
+                                .all = stream_state_notes(&patch->collection, STREAM_TAG_QUEUE),
+                                .changes = changed_notes(patch, STREAM_TAG_QUEUE)};
+}
+
+static bool next_record(struct new_records *records, struct stream_state_record *record)
+{
+    const uint64_t duration_s = records->settings.duration_s;
+    if (records->is_all) return stream_state_next_record(&records->all, duration_s, record);
+    for (struct journal_subkey change; journal_next_subkey(&records->changes, &change);) {
+        if (change.exists &&
+            stream_state_record(records->all.dataset, &change.item, duration_s, record))
+            return true;
+    }
+    return false;
+}
+
+/* Like XCLAIM, XIDMPRECORD needs the entry. */
+static bool are_records_patchable(const struct patch *patch)
+{
+    if (!target_has_stream_extensions(patch->target)) return true;
+    struct new_records records = new_records_of(patch);
+    for (struct stream_state_record record; next_record(&records, &record);) {
+        if (!is_claimable(patch, record.id)) return false;
+    }
+    return true;
+}
+
+static void add_records(const struct patch *patch)
+{
+    struct target *target = patch->target;
+    struct new_records records = new_records_of(patch);
+    const struct stream_settings settings = records.settings;
+    struct stream_state_record record;
+    if (!target_has_stream_extensions(target)) {
+        if (records.is_all || next_record(&records, &record))
+            target_note_downgrade(target->import, patch->key);
+        return;
+    }
+    if (records.is_all) { /* Only a change of the settings drops the records. */
+        target_add_settings(target, patch->key, settings.duration_s,
+                            settings.record_max == 1 ? 2 : 1);
+        target_add_settings(target, patch->key, settings.duration_s, settings.record_max);
+    }
+    while (next_record(&records, &record))
+        target_add(target, TARGET_COMMAND("XIDMPRECORD", patch->key, record.producer,
+                                          record.idempotent_id, TARGET_ID(record.id)));
+}
+
+/* ---- the whole stream ------------------------------------------------------------------------ */
 
 static void set_ids(const struct patch *patch)
 {
@@ -236,7 +359,8 @@ static void set_ids(const struct patch *patch)
                               slice_text("MAXDELETEDID"),
                               TARGET_ID(dataset_deleted_id(&patch->collection))));
     for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
-        if (!change.exists || !dataset_record(cursor.dataset, &change.item, &group, sizeof group))
+        if (!change.exists ||
+            !stream_state_read(cursor.dataset, &change.item, &group, sizeof group, NULL))
             continue;
         target_add(patch->target,
                    TARGET_COMMAND("XGROUP", slice_text("SETID"), patch->key, change.suffix,
@@ -249,8 +373,11 @@ bool patch_stream(const struct patch *patch)
 {
     struct dataset_cursor groups = dataset_subkeys(&patch->collection, ELEMENT_GROUP, NULL);
     const struct stream_id first = first_id(patch);
-    if (!are_ranges_trimmed(patch, first) || !is_patchable(patch, first)) return false;
+    if (!are_ranges_trimmed(patch, first) || !is_patchable(patch, first) ||
+        !are_records_patchable(patch))
+        return false;
     add_entries(patch);
+    add_records(patch);
     create_groups(patch);
     for (struct group group; next_group(&groups, &group);) {
         create_consumers(patch, &group);

@@ -236,6 +236,17 @@ void target_restore(struct target *target, const struct rdb_entry *entry);
 void target_put_payload(struct target *target, const struct rdb_entry *entry);
 /* Builds the valid stream @value as target.partial. @groups are the bytes after its head. */
 void target_build_stream(struct target *target, const struct rdb_value *value, struct slice groups);
+/* Whether the target stores released entries and deduplication records (stream_state.h). */
+static inline bool target_has_stream_extensions(const struct target *target)
+{
+    return target->version == RDB_VERSION_REDIS;
+}
+/* Reports, once, that the stream @key loses them. */
+void target_note_downgrade(struct ctl_import *import, struct slice key);
+void target_add_release(struct target *target, struct slice key, struct slice group,
+                        struct stream_id id, uint64_t delivery_count);
+void target_add_settings(struct target *target, struct slice key, uint64_t duration_s,
+                         uint64_t record_max);
 
 /* ---- target_string.c ------------------------------------------------------------------------- */
 

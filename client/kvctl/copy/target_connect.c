@@ -82,6 +82,7 @@ static uint16_t version_of(struct slice info)
     const uint64_t major = info_number(info, "\nredis_version:");
     const uint64_t minor = info_number(info, "\nredis_version:7.");
     if (info_number(info, "\nvalkey_version:") >= 9) return RDB_VERSION_VALKEY;
+    if (major > 8 || info_number(info, "\nredis_version:8.") >= 8) return RDB_VERSION_REDIS;
     if (major > 7 || minor >= 4) return RDB_VERSION_7_4;
     if (major < 7) return 0;
     return minor >= 2 ? RDB_VERSION_7_2 : RDB_VERSION_7_0;
@@ -318,7 +319,7 @@ bool target_open(struct target *target)
     target->run >>= 1;
     (void)snprintf(target->sentinel, sizeof target->sentinel, "kvctl-sentinel:%" PRIx64,
                    target->run);
-    target->version = RDB_VERSION_7_4;
+    target->version = RDB_VERSION_REDIS;
     reconnect(target);
     if (target->is_cluster) (void)target_retry(target, &since_ms);
     if (target->redis.state != CTL_REDIS_OPEN) return fail(target);

@@ -55,7 +55,9 @@ static void summarize_stream(struct ctl_import *import, struct rdb_reader *reade
         summary->count += item.kind == RDB_STREAM_ENTRY;
         if (item.kind != RDB_STREAM_ENTRY) {
             if (value.size > ELEMENT_NAME_SIZE_MAX)
-                summary->error = "the name of a group or consumer is longer than 65500 bytes";
+                summary->error = item.kind >= RDB_STREAM_PRODUCER
+                                     ? "a producer ID or idempotent ID is longer than 65500 bytes"
+                                     : "the name of a group or consumer is longer than 65500 bytes";
         } else if (value.size > import->value_size_max) {
             summary->error = TOO_LONG;
         } else if (stream_read_count(&value, &count) && count + 8 > COMMAND_ARGS_MAX) {

@@ -2,10 +2,12 @@
  *
  * Its groups go first, in one RESTORE, if they fit into a value. That keeps all of their state. Larger ones are built
  * after the entries with XGROUP and XCLAIM, which restart the idle times of consumers. XCLAIM takes only entries that
- * exist, so a placeholder stands in for each pending entry that the source has trimmed or deleted. */
+ * exist, so a placeholder stands in for each pending or recorded entry that the source has trimmed or deleted. */
 #include "client/kvctl/copy/target.h"
 
 #include <stdlib.h>
+
+#include "client/kvctl/copy/stream_state.h"
 
 #define IDS_COUNT 512u /* of one XCLAIM or XDEL */
 
@@ -15,11 +17,11 @@ struct builder {
     const struct rdb_value *value;
     struct rdb_reader reader;
     struct rdb_stream stream;
-    struct buf pending;           /* struct stream_id of all groups, in ascending order */
-    uint64_t placeholder_count;   /* Placeholder ids overwrite the start of that buffer. */
-    struct stream_id first;       /* id of the first entry; 0-0 if there is none */
-    struct buf group, consumer;   /* the current names */
-    struct rdb_stream_item claim; /* time and count of the ids below */
+    struct buf pending;                   /* struct stream_id of all groups, in ascending order */
+    uint64_t placeholder_count;           /* Placeholder ids overwrite the start of that buffer. */
+    struct stream_id first;               /* id of the first entry; 0-0 if there is none */
+    struct buf group, consumer, producer; /* the current names */
+    struct rdb_stream_item claim;         /* time and count of the ids below */
     uint32_t id_count;
     struct stream_id ids[IDS_COUNT];
 };
@@ -67,7 +69,9 @@ static void collect_pending(struct builder *builder)
     struct rdb_stream_item item;
     rewind_stream(builder);
     while (next(builder, &item)) {
-        if (item.kind == RDB_STREAM_PENDING) buf_append(ids, &item.id, sizeof item.id);
+        if (item.kind == RDB_STREAM_PENDING || item.kind == RDB_STREAM_RELEASED ||
+            item.kind == RDB_STREAM_RECORD)
+            buf_append(ids, &item.id, sizeof item.id);
     }
     if (ids->size > 0) qsort(ids->data, ids->size / sizeof item.id, sizeof item.id, compare_ids);
 }
@@ -130,6 +134,56 @@ static void remove_placeholders(struct builder *builder)
     }
 }
 
+/* ---- released entries and deduplication records ---------------------------------------------- */
+
+void target_note_downgrade(struct ctl_import *import, struct slice key)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    if (import->has_noted_downgrade) return;
+    import->has_noted_downgrade = true;
+    ctl_note(import->ctl, &import->progress,
+             "the target is not Redis 8.8 or newer: streams such as \"%s\" lose their IDMP records "
+             "and settings, and entries released by XNACK go to the consumer %s",
+             ctl_import_key_text(key, text), STREAM_STATE_PLACEHOLDER);
+}
+
+void target_add_release(struct target *target, struct slice key, struct slice group,
+                        struct stream_id id, uint64_t delivery_count)
+{
+    target_add(target, TARGET_COMMAND("XNACK", key, group, slice_text("FAIL"), slice_text("IDS"),
+                                      slice_text("1"), TARGET_ID(id), slice_text("RETRYCOUNT"),
+                                      TARGET_NUMBER(delivery_count), slice_text("FORCE")));
+}
+
+void target_add_settings(struct target *target, struct slice key, uint64_t duration_s,
+                         uint64_t record_max)
+{
+    target_add(target, TARGET_COMMAND("XCFGSET", key, slice_text("IDMP-DURATION"),
+                                      TARGET_NUMBER(duration_s), slice_text("IDMP-MAXSIZE"),
+                                      TARGET_NUMBER(record_max)));
+}
+
+/* No command sets the counters. */
+static void add_extension(struct builder *builder, const struct rdb_stream_item *item)
+{
+    struct target *target = builder->target;
+    const struct stream_settings settings = item->settings;
+    if (item->kind == RDB_STREAM_RELEASED) {
+        target_add_release(target, builder->key, buf_slice(&builder->group), item->id, item->count);
+    } else if (item->kind == RDB_STREAM_SETTINGS) {
+        /* Redis may have other defaults, and an older cluster lacks the command. */
+        if (!target->is_cluster || !stream_notes_same_settings(settings, STREAM_SETTINGS_DEFAULT))
+            target_add_settings(target, builder->key, settings.duration_s, settings.record_max);
+    } else if (item->kind == RDB_STREAM_PRODUCER) {
+        builder->producer.size = 0;
+        buf_append(&builder->producer, item->bytes.data, item->bytes.size);
+    } else if (item->kind == RDB_STREAM_RECORD) {
+        target_add(target,
+                   TARGET_COMMAND("XIDMPRECORD", builder->key, buf_slice(&builder->producer),
+                                  item->bytes, TARGET_ID(item->id)));
+    }
+}
+
 /* ---- groups ---------------------------------------------------------------------------------- */
 
 static void send_claim(struct builder *builder)
@@ -153,6 +207,10 @@ static void add_group_item(struct builder *builder, const struct rdb_stream_item
     if (item->kind == RDB_STREAM_PENDING) {
         builder->claim = *item;
         builder->ids[builder->id_count++] = item->id;
+        return;
+    }
+    if (item->kind >= RDB_STREAM_RELEASED) {
+        add_extension(builder, item);
         return;
     }
     struct buf *name = item->kind == RDB_STREAM_GROUP ? &builder->group : &builder->consumer;
@@ -212,5 +270,6 @@ void target_build_stream(struct target *target, const struct rdb_value *value, s
                                       slice_text("MAXDELETEDID"), TARGET_ID(head.deleted)));
     buf_close(&builder.pending);
     buf_close(&builder.group);
+    buf_close(&builder.producer);
     buf_close(&builder.consumer);
 }

@@ -12,7 +12,8 @@
 
 static struct ctl_digest empty_digest(const struct verifier *verifier, uint64_t duration_ms)
 {
-    return (struct ctl_digest){.horizon_ms = target_now_ms(verifier->target) + HORIZON_MS +
+    return (struct ctl_digest){.ignores_producers = !target_has_stream_extensions(verifier->target),
+                               .horizon_ms = target_now_ms(verifier->target) + HORIZON_MS +
                                              verifier->margin_ms + duration_ms,
                                .model = verifier->model};
 }

@@ -232,14 +232,24 @@ static void read_entries(struct pager *pager)
     }
 }
 
-static void read_pending(struct pager *pager, struct slice group, struct slice consumer,
+/* Without a @consumer, it reads the released entries, which count as idle forever. */
+static void read_pending(struct pager *pager, struct slice group, const struct slice *consumer,
                          uint64_t left)
 {
-    for (struct rdb_stream_item item = {.kind = RDB_STREAM_PENDING}; left > 0;) {
-        const struct resp_node *page = request(
-            pager, true,
-            TARGET_COMMAND("XPENDING", pager->key, group, TARGET_ID(item.id), slice_text("+"),
-                           TARGET_NUMBER(pager->page_count), consumer));
+    struct rdb_stream_item item = {.kind = consumer != NULL ? RDB_STREAM_PENDING
+                                                            : RDB_STREAM_RELEASED};
+    while (left > 0) {
+        const struct slice args[] = {slice_text("XPENDING"),
+                                     pager->key,
+                                     group,
+                                     slice_text("IDLE"),
+                                     TARGET_NUMBER(consumer != NULL ? 0 : INT64_MAX),
+                                     TARGET_ID(item.id),
+                                     slice_text("+"),
+                                     TARGET_NUMBER(pager->page_count),
+                                     consumer != NULL ? *consumer : slice_text("")};
+        const uint32_t count = sizeof args / sizeof args[0];
+        const struct resp_node *page = request(pager, true, args, count - (consumer == NULL));
         if (page == NULL) continue;
         REPLY_EACH(entry, page) {
             item.id = id_of(ctl_redis_item(entry, 0));
@@ -252,8 +262,10 @@ static void read_pending(struct pager *pager, struct slice group, struct slice c
     }
 }
 
-static void read_consumers(struct pager *pager, struct slice group)
+/* Returns the number of their pending entries. */
+static uint64_t read_consumers(struct pager *pager, struct slice group)
 {
+    uint64_t owned_count = 0;
     struct buf *consumers = &pager->scratch;
     const struct resp_node *reply = request(
         pager, false, TARGET_COMMAND("XINFO", slice_text("CONSUMERS"), pager->key, group));
@@ -266,8 +278,11 @@ static void read_consumers(struct pager *pager, struct slice group)
         const struct rdb_stream_item item = {.kind = RDB_STREAM_CONSUMER,
                                              .bytes = reader_sized(&in)};
         ctl_digest_add_item(pager->digest, &item);
-        read_pending(pager, group, item.bytes, reader_u64(&in));
+        const uint64_t count = reader_u64(&in);
+        read_pending(pager, group, &item.bytes, count);
+        owned_count += count;
     }
+    return owned_count;
 }
 
 static void read_groups(struct pager *pager)
@@ -282,13 +297,16 @@ static void read_groups(struct pager *pager)
                       id_of(ctl_redis_field(group, "last-delivered-id")));
         buf_u64(&groups, (uint64_t)(read->kind == RESP_INT ? read->integer : STREAM_READ_UNKNOWN));
         buf_u64(&groups, (uint64_t)ctl_redis_field(group, "consumers")->integer);
+        buf_u64(&groups, (uint64_t)ctl_redis_field(group, "pending")->integer);
     }
     for (struct reader in = reader_of(buf_slice(&groups)); in.at != in.end;) {
         struct rdb_stream_item item = {.kind = RDB_STREAM_GROUP, .bytes = reader_sized(&in)};
         item.id = stream_id_at(reader_bytes(&in, STREAM_ID_SIZE).data);
         item.count = reader_u64(&in);
         ctl_digest_add_item(pager->digest, &item);
-        if (reader_u64(&in) > 0) read_consumers(pager, item.bytes);
+        const uint64_t owned_count = reader_u64(&in) > 0 ? read_consumers(pager, item.bytes) : 0;
+        const uint64_t count = reader_u64(&in);
+        if (count > owned_count) read_pending(pager, item.bytes, NULL, count - owned_count);
     }
     buf_close(&groups);
 }
@@ -302,7 +320,13 @@ static void read_stream(struct pager *pager)
         .id = id_of(ctl_redis_field(info, "last-generated-id")),
         .count = (uint64_t)ctl_redis_field(info, "entries-added")->integer,
         .deleted = id_of(ctl_redis_field(info, "max-deleted-entry-id"))};
+    const struct rdb_stream_item settings = {
+        .kind = RDB_STREAM_SETTINGS,
+        .settings.duration_s = (uint64_t)ctl_redis_field(info, "idmp-duration")->integer,
+        .settings.record_max = (uint64_t)ctl_redis_field(info, "idmp-maxsize")->integer};
     ctl_digest_add_item(pager->digest, &head);
+    if (settings.settings.duration_s != 0) ctl_digest_add_item(pager->digest, &settings);
+    pager->digest->lacks_records = true;
     read_groups(pager);
     read_entries(pager);
 }

@@ -6,6 +6,7 @@
 #include "client/kvctl/undo/undo.h"
 #include "node/pubsub/feeds/commit.h"
 #include "storage/base/hash.h"
+#include "storage/format/stream_notes.h"
 #include "storage/intent_parse.h"
 #include "storage/store_space.h"
 
@@ -372,7 +373,7 @@ static void read_subkey(struct txn_reader *reader, struct txn_part *part,
     }
 
     /* A poll changes only a consumer's idle time. Background work does not join its effects. */
-    if (section != ELEMENT_GROUP &&
+    if (section != ELEMENT_GROUP && stream_notes_number(key) != STREAM_TAG_SETTINGS &&
         (is_alone || (section != ELEMENT_ALIAS && section != ELEMENT_PENDING)))
         return;
     if (is_alone && is_merge(reader->walk, effect)) return;

@@ -1,6 +1,7 @@
 /* cmd_dump_stream.c - DUMP and RESTORE of streams (node/types/rdb_stream.h). */
 #include "node/commands/data/cmd_dump.h"
 #include "node/types/rdb_stream.h"
+#include "node/types/stream_dedup.h"
 #include "node/types/stream_groups.h"
 
 /* ---- DUMP ----------------------------------------------------------------------------------------------- */
@@ -33,6 +34,21 @@ static void dump_pending(const struct rdb_stream_writer *writer, const struct gr
     }
 }
 
+static void dump_released(const struct rdb_stream_writer *writer, const struct group *group)
+{
+    struct pending pending;
+    const uint64_t count = stream_groups_count_released(group);
+    rdb_stream_write_count(writer, count);
+    if (count == 0) return;
+    struct stream_groups_deliveries deliveries = stream_groups_deliveries(group);
+    for (uint64_t i = 0; i < count; i++) {
+        if (!stream_groups_next_delivery(&deliveries, &pending) ||
+            !stream_groups_is_released(&pending))
+            collection_raw_fail(group->stream->collection);
+        rdb_stream_write_id(writer, pending.id);
+    }
+}
+
 static void dump_group(const struct rdb_stream_writer *writer, const struct group *group)
 {
     struct eval *eval = group->stream->eval;
@@ -55,6 +71,44 @@ static void dump_group(const struct rdb_stream_writer *writer, const struct grou
                        .active_ms = stream_unix_time(eval->now, consumer.is.active_ms)});
         dump_pending(writer, group, consumer.is.number);
     }
+    if (writer->is_extended) dump_released(writer, group);
+}
+
+static void dump_producer(const struct rdb_stream_writer *writer, const struct stream_dedup *dedup,
+                          struct stream_dedup_producer producer)
+{
+    struct eval *eval = dedup->stream->eval;
+    struct stream_dedup_record record;
+    struct collection_raw_walk *walk = stream_dedup_walk(dedup, producer.number);
+    for (bool is_first = true; stream_dedup_next(dedup, walk, &record); is_first = false) {
+        const struct rdb_stream_item head = {
+            .kind = RDB_STREAM_PRODUCER, .bytes = record.producer, .count = producer.record_count};
+        const struct rdb_stream_item item = {
+            .kind = RDB_STREAM_RECORD, .bytes = record.idempotent_id, .id = record.id};
+        if (is_first) write_item(eval, writer, &head);
+        write_item(eval, writer, &item);
+    }
+}
+
+static void dump_producers(const struct rdb_stream_writer *writer, const struct stream_dedup *dedup)
+{
+    uint64_t record_count = 0;
+    rdb_stream_write(writer, &(struct rdb_stream_item){.kind = RDB_STREAM_SETTINGS,
+                                                       .settings = dedup->settings});
+    rdb_stream_write_count(writer, stream_dedup_count(dedup, &record_count));
+    for (struct stream_dedup_producer at = {0}; stream_dedup_next_producer(dedup, &at);)
+        dump_producer(writer, dedup, at);
+    rdb_stream_write(writer, &(struct rdb_stream_item){.kind = RDB_STREAM_COUNTERS,
+                                                       .counters = dedup->counters});
+}
+
+static bool has_released_entries(const struct entries *stream)
+{
+    struct collection_raw_walk *walk = stream_groups_walk(stream, NULL);
+    for (struct group group; stream_groups_next(stream, walk, &group);) {
+        if (stream_groups_count_released(&group) > 0) return true;
+    }
+    return false;
 }
 
 void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
@@ -63,7 +117,11 @@ void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
     const struct rdb_stream_item head = {.id = stream.metadata->last,
                                          .count = stream.metadata->added_count,
                                          .deleted = stream_entries_deleted(&stream)};
-    struct rdb_stream_writer writer = {.to = *to, .pack = task_buf(eval)};
+    const struct stream_dedup dedup = stream_dedup_open(&stream);
+    struct rdb_stream_writer writer = {.to = *to,
+                                       .pack = task_buf(eval),
+                                       .is_extended = dedup.exists ||
+                                                      has_released_entries(&stream)};
     struct stream_entries_entry entry;
     struct group group;
     uint64_t entry_count = 0;
@@ -80,6 +138,7 @@ void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
     rdb_stream_write_head(&writer, entry_count, stream_entries_edge(&stream, 0), &head);
     rdb_stream_write_count(&writer, group_count);
     while (stream_groups_next(&stream, groups, &group)) dump_group(&writer, &group);
+    if (writer.is_extended) dump_producers(&writer, &dedup);
     rdb_stream_write_end(&writer);
 }
 
@@ -88,9 +147,10 @@ void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
 struct restore_state {
     struct entries stream;
     bool is_old;
-    struct group
-        group; /* Only the numbers of the group and the consumer stay valid between items. */
-    struct consumer consumer;
+    struct group group;
+    struct consumer consumer; /* Only its number stays valid between items. */
+    struct stream_dedup dedup;
+    struct slice producer;
 };
 
 static int64_t log_time(const struct eval *eval, int64_t unix_ms)
@@ -101,7 +161,7 @@ static int64_t log_time(const struct eval *eval, int64_t unix_ms)
 static void restore_group(struct restore_state *to, const struct rdb_stream_item *item)
 {
     const struct entries *stream = &to->stream;
-    if (stream_groups_find(stream, item->bytes, &to->group))
+    if (stream_groups_find(stream, task_copy(stream->eval, item->bytes), &to->group))
         task_fail(stream->eval, DUMP_BAD_FORMAT);
     to->group.is.last = item->id;
     /* A stream without entries may be the first chunk of a kvctl import. */
@@ -111,13 +171,35 @@ static void restore_group(struct restore_state *to, const struct rdb_stream_item
     stream_groups_add(&to->group);
 }
 
+/* During a rolling upgrade, settings and counters are dropped, as in release 0.4. A live record is an error then. */
+static void restore_producer_item(struct restore_state *to, const struct rdb_stream_item *item)
+{
+    struct eval *eval = to->stream.eval;
+    struct stream_dedup *dedup = &to->dedup;
+    if (item->kind == RDB_STREAM_SETTINGS) {
+        *dedup = stream_dedup_open(&to->stream);
+        dedup->oldest = stream_notes_oldest_live(item->settings.duration_s, eval_now(eval).wall_ms);
+        if (!stream_notes_same_settings(item->settings, dedup->settings) &&
+            stream_entries_may_extend(eval))
+            stream_dedup_configure(dedup, item->settings);
+    } else if (item->kind == RDB_STREAM_PRODUCER) {
+        to->producer = task_copy(eval, item->bytes);
+        dedup->exists = true;
+    } else if (item->kind == RDB_STREAM_RECORD) {
+        const struct stream_dedup_name name = stream_dedup_name(eval, to->producer, item->bytes);
+        stream_dedup_load(dedup, &name, item->id);
+    } else if ((dedup->exists || item->counters.added_count > 0) &&
+               stream_entries_may_extend(eval)) {
+        dedup->counters = item->counters;
+        stream_dedup_put_counters(dedup);
+    }
+}
+
 static void restore_item(struct restore_state *to, const struct rdb_stream_item *item)
 {
     const struct entries *stream = &to->stream;
     struct eval *eval = stream->eval;
-    struct pending pending = {
-        .id = item->id,
-        .is = {.delivered_ms = log_time(eval, item->time_ms), .delivery_count = item->count}};
+    struct pending pending = {.id = item->id};
     switch (item->kind) {
     case RDB_STREAM_ENTRY:
         stream_entries_append(stream,
@@ -137,8 +219,15 @@ static void restore_item(struct restore_state *to, const struct rdb_stream_item 
         stream_groups_add_consumer(&to->consumer);
         break;
     case RDB_STREAM_PENDING:
-        stream_groups_assign(&to->group, &pending, to->consumer.is.number);
+        stream_groups_assign(&to->group, &pending,
+                             (struct stream_pending){to->consumer.is.number,
+                                                     log_time(eval, item->time_ms), item->count});
         break;
+    case RDB_STREAM_RELEASED:
+        stream_groups_index(&to->group);
+        stream_groups_release(&to->group, &pending, item->count);
+        break;
+    default: restore_producer_item(to, item);
     }
 }
 

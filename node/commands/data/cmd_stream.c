@@ -3,6 +3,7 @@
 
 #include "node/engine/shard.h"
 #include "node/types/number.h"
+#include "node/types/stream_dedup.h"
 #include "node/types/stream_references.h"
 #include "storage/base/limits.h"
 
@@ -70,12 +71,18 @@ void cmd_stream_put_id(struct eval *eval, struct stream_id id)
 
 void cmd_stream_put_entry(const struct entries *stream, const struct stream_entries_entry *entry)
 {
+    cmd_stream_begin_entry(stream, entry, 0);
+}
+
+void cmd_stream_begin_entry(const struct entries *stream, const struct stream_entries_entry *entry,
+                            uint32_t extra_count)
+{
     struct eval *eval = stream->eval;
     struct slice rest = entry->value;
     struct slice string;
     uint64_t count = 0;
     if (!stream_read_count(&rest, &count)) collection_raw_fail(stream->collection);
-    resp_put_array(eval->out, 2);
+    resp_put_array(eval->out, 2 + extra_count);
     cmd_stream_put_id(eval, entry->id);
     resp_put_array(eval->out, count);
     for (uint64_t i = 0; i < count; i++) {
@@ -307,8 +314,31 @@ static void add(const struct entries *stream, const struct stream_entries_entry 
     if (!is_trimmed) stream_entries_append(stream, entry);
 }
 
+/* Adds the entry whose fields begin at @at, unless it is a duplicate. Returns the id of the original. */
+static NOINLINE struct stream_id add_once(const struct entries *stream, struct cmd_stream_idmp idmp,
+                                          uint32_t at, const struct trim *trim)
+{
+    struct eval *eval = stream->eval;
+    struct stream_entries_entry entry = {.value = value_of(eval, at)};
+    if (idmp.id.size == 0)
+        idmp.id = stream_dedup_content_id(eval, eval->args + at, eval->count - at);
+    const struct stream_dedup_name name = stream_dedup_name(eval, idmp.producer, idmp.id);
+    struct stream_dedup dedup = stream_dedup_open(stream);
+    if (stream_dedup_find(&dedup, &name, &entry.id)) {
+        dedup.counters.duplicate_count++;
+        stream_dedup_put_counters(&dedup);
+        return entry.id;
+    }
+
+    entry.id = new_id(eval, (struct id_spec){.kind = ID_AUTO}, stream->metadata->last);
+    add(stream, &entry, trim);
+    stream_dedup_add(&dedup, &name, entry.id);
+    return entry.id;
+}
+
 void cmd_xadd(struct eval *eval)
 {
+    struct cmd_stream_idmp idmp = {0};
     struct trim trim = {0};
     struct id_spec id_spec = {0};
     bool creates = true;
@@ -316,11 +346,13 @@ void cmd_xadd(struct eval *eval)
     for (; at < eval->count && !cmd_stream_is(eval->args[at], '*'); at++) {
         if (slice_equal_fold(eval->args[at], "nomkstream")) {
             creates = false;
-        } else if (!read_trim(eval, &at, &trim)) {
+        } else if (!read_trim(eval, &at, &trim) && !cmd_stream_read_idmp(eval, &at, &idmp)) {
             break;
         }
     }
     if (at < eval->count) id_spec = read_id_spec(eval, eval->args[at]);
+    if (idmp.producer.size > 0 && id_spec.kind != ID_AUTO)
+        task_fail(eval, SYNTAX_TEXT ", IDMP/IDMPAUTO can be used only with auto-generated IDs");
     check_trim(eval, &trim, false);
     if (at + 3 > eval->count || (eval->count - at) % 2 == 0)
         task_fail(eval, "ERR wrong number of arguments for 'xadd' command");
@@ -329,6 +361,10 @@ void cmd_xadd(struct eval *eval)
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
     if (!creates && !stream_entries_exist(&stream)) {
         resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    if (idmp.producer.size > 0) {
+        cmd_stream_put_id(eval, add_once(&stream, idmp, at + 1, &trim));
         return;
     }
     struct stream_entries_entry entry = {.id = new_id(eval, id_spec, stream.metadata->last)};

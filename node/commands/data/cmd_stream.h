@@ -30,6 +30,14 @@ struct stream_id cmd_stream_bound(struct eval *eval, uint32_t at, bool is_high);
 _Noreturn void cmd_stream_usage_error(struct eval *eval, const char *container);
 struct group cmd_stream_named_group(const struct entries *stream);
 
+/* The option IDMP or IDMPAUTO of XADD. */
+struct cmd_stream_idmp {
+    struct slice producer; /* Empty: neither was given. */
+    struct slice id;       /* Empty: IDMPAUTO. */
+};
+/* Parses the option and advances *@at to its last argument. Returns false for any other argument. */
+bool cmd_stream_read_idmp(struct eval *eval, uint32_t *at, struct cmd_stream_idmp *idmp);
+
 /* ---- consumers ------------------------------------------------------------------------------------------ */
 
 /* Aborts the task if the disk or the index is too full for a new group or consumer. */
@@ -46,6 +54,9 @@ int64_t cmd_stream_idle(int64_t now_ms, int64_t then_ms);
 
 void cmd_stream_put_id(struct eval *eval, struct stream_id id);
 void cmd_stream_put_entry(const struct entries *stream, const struct stream_entries_entry *entry);
+/* The same with @extra_count more items, which the caller writes. */
+void cmd_stream_begin_entry(const struct entries *stream, const struct stream_entries_entry *entry,
+                            uint32_t extra_count);
 /* Writes an array of the entries that stream_entries_walk() returns. */
 void cmd_stream_put_range(const struct entries *stream, struct stream_id low, struct stream_id high,
                           uint64_t limit, uint32_t flags);

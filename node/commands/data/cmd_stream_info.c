@@ -1,5 +1,9 @@
-/* cmd_stream_info.c - XINFO: a stream, its groups and their consumers. */
+/* cmd_stream_info.c - XINFO: a stream, its groups and their consumers.
+ *
+ * The fields that Redis 8 has added come last, and only once the stream or group uses their feature: older clients
+ * read fields by position, or reject those that they do not know. */
 #include "node/commands/data/cmd_stream.h"
+#include "node/types/stream_dedup.h"
 
 #define FULL_COUNT 10
 
@@ -97,7 +101,9 @@ static void put_pending(struct eval *eval, const struct group *group, uint64_t c
         cmd_stream_put_id(eval, pending.id);
         if (consumer == 0)
             resp_put_bulk(eval->out, stream_groups_consumer_name(group, pending.is.consumer));
-        resp_put_int(eval->out, stream_unix_time(eval->now, pending.is.delivered_ms));
+        resp_put_int(eval->out, stream_groups_is_released(&pending)
+                                    ? 0
+                                    : stream_unix_time(eval->now, pending.is.delivered_ms));
         resp_put_int(eval->out, (int64_t)pending.is.delivery_count);
     }
 }
@@ -106,7 +112,7 @@ static void put_group(struct eval *eval, const struct group *group, uint64_t lim
 {
     struct consumer consumer;
     uint64_t count = 0;
-    put_name(eval, 7, group->name);
+    put_name(eval, group->has_index ? 8 : 7, group->name);
     put_progress(eval, group);
     put_pending(eval, group, 0, limit);
     resp_put_text(eval->out, "consumers");
@@ -118,6 +124,7 @@ static void put_group(struct eval *eval, const struct group *group, uint64_t lim
         put_if_known(eval, "active-time", true, stream_unix_time(eval->now, consumer.is.active_ms));
         put_pending(eval, group, consumer.is.number, limit);
     }
+    if (group->has_index) eval_field_int(eval, "nacked-count", stream_groups_count_released(group));
 }
 
 static void put_full(const struct entries *stream, uint64_t limit)
@@ -147,6 +154,19 @@ static void put_edge(const struct entries *stream, const char *name, uint32_t fl
     }
 }
 
+/* Writes six map fields. */
+static void put_producers(struct eval *eval, const struct stream_dedup *dedup)
+{
+    uint64_t record_count = 0;
+    const uint64_t producer_count = stream_dedup_count(dedup, &record_count);
+    eval_field_int(eval, "idmp-duration", dedup->settings.duration_s);
+    eval_field_int(eval, "idmp-maxsize", dedup->settings.record_max);
+    eval_field_int(eval, "pids-tracked", producer_count);
+    eval_field_int(eval, "iids-tracked", record_count);
+    eval_field_int(eval, "iids-added", dedup->counters.added_count);
+    eval_field_int(eval, "iids-duplicates", dedup->counters.duplicate_count);
+}
+
 /* Parses FULL [COUNT n] and returns the maximum length of each list. */
 static uint64_t read_limit(struct eval *eval)
 {
@@ -165,7 +185,8 @@ void cmd_xinfo_stream(struct eval *eval)
     const uint64_t limit = eval->count > 3 ? read_limit(eval) : 0;
     const uint64_t block = cmd_stream_block_count(eval);
     const uint64_t blocks = (metadata->count + block - 1) / block;
-    resp_put_map(eval->out, limit > 0 ? 9 : 10, eval->protocol);
+    const struct stream_dedup dedup = stream_dedup_open(&stream);
+    resp_put_map(eval->out, (limit > 0 ? 9u : 10u) + (dedup.exists ? 6 : 0), eval->protocol);
     eval_field_int(eval, "length", metadata->count);
     eval_field_int(eval, "radix-tree-keys", blocks);
     eval_field_int(eval, "radix-tree-nodes", blocks + 1);
@@ -175,9 +196,10 @@ void cmd_xinfo_stream(struct eval *eval)
     put_id_field(eval, "recorded-first-entry-id", stream_entries_edge(&stream, 0));
     if (limit > 0) {
         put_full(&stream, limit);
-        return;
+    } else {
+        eval_field_int(eval, "groups", stream_groups_count(&stream));
+        put_edge(&stream, "first-entry", 0);
+        put_edge(&stream, "last-entry", WALK_REVERSE);
     }
-    eval_field_int(eval, "groups", stream_groups_count(&stream));
-    put_edge(&stream, "first-entry", 0);
-    put_edge(&stream, "last-entry", WALK_REVERSE);
+    if (dedup.exists) put_producers(eval, &dedup);
 }

@@ -1,5 +1,6 @@
-/* cmd_stream_pending.c - entries that were delivered and are not acknowledged: XACK, XPENDING, XCLAIM, XAUTOCLAIM. */
+/* cmd_stream_pending.c - delivered entries that are not acknowledged: XACK, XNACK, XPENDING, XCLAIM, XAUTOCLAIM. */
 #include "node/commands/data/cmd_stream.h"
+#include "node/engine/blocking.h"
 
 #define SYNTAX_TEXT "ERR syntax error"
 #define AUTOCLAIM_COUNT 100
@@ -30,6 +31,85 @@ void cmd_xack(struct eval *eval)
             count++;
         }
     }
+    resp_put_int(eval->out, count);
+}
+
+/* ---- XNACK ------------------------------------------------------------------------------------------------ */
+
+struct nack {
+    enum { NACK_SILENT, NACK_FAIL, NACK_FATAL, NACK_MODES } mode;
+    uint32_t first, count;  /* The arguments that are ids. */
+    int64_t delivery_count; /* Negative: RETRYCOUNT was not given. */
+    bool is_forced;
+};
+
+/* Returns the number of ids that follow the argument @at. */
+static uint32_t read_id_count(struct eval *eval, uint32_t at)
+{
+    int64_t count = 0;
+    if (!slice_int64(eval->args[at], &count) || count < 1 || count > INT32_MAX)
+        task_fail(eval, "ERR numids must be a positive integer");
+    if (count >= eval->count - at) task_fail(eval, "ERR number of IDs doesn't match numids");
+    return (uint32_t)count;
+}
+
+static struct nack read_nack(struct eval *eval)
+{
+    static const char *const modes[NACK_MODES] = {"silent", "fail", "fatal"};
+    struct nack nack = {.delivery_count = -1};
+    while (nack.mode < NACK_MODES && !slice_equal_fold(eval->args[3], modes[nack.mode]))
+        nack.mode++;
+    if (nack.mode == NACK_MODES) task_fail(eval, "ERR mode must be SILENT, FAIL, or FATAL");
+
+    for (uint32_t at = 4; at < eval->count; at++) {
+        const struct slice word = eval->args[at];
+        const bool has_more = at + 1 < eval->count;
+        task_work(eval, 1);
+        if (slice_equal_fold(word, "force")) {
+            nack.is_forced = true;
+        } else if (has_more && slice_equal_fold(word, "ids")) {
+            nack.count = read_id_count(eval, ++at);
+            nack.first = at + 1;
+            at += nack.count;
+        } else if (has_more && slice_equal_fold(word, "retrycount")) {
+            nack.delivery_count = cmd_stream_int(eval, ++at, NULL);
+            if (nack.delivery_count < 0)
+                task_fail(eval, "ERR Invalid RETRYCOUNT value, must be >= 0");
+        } else {
+            eval_errorf(eval, "ERR Unrecognized XNACK option '%.*s'", STREAM_NAME(word));
+            task_abort(eval);
+        }
+    }
+    if (nack.count == 0) task_fail(eval, SYNTAX_TEXT ", expected IDS keyword");
+    return nack;
+}
+
+static uint64_t count_after_nack(const struct nack *nack, uint64_t count)
+{
+    if (nack->delivery_count >= 0) return (uint64_t)nack->delivery_count;
+    if (nack->mode == NACK_FATAL) return INT64_MAX;
+    return count - (nack->mode == NACK_SILENT && count > 0);
+}
+
+void cmd_xnack(struct eval *eval)
+{
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    struct group group = group_of(&stream);
+    const struct nack nack = read_nack(eval);
+    const struct stream_id *ids = cmd_stream_ids(eval, nack.first, nack.count);
+    struct pending pending;
+    int64_t count = 0;
+    if (!group.has_index) cmd_stream_require_space(eval);
+    stream_groups_index(&group);
+
+    for (uint32_t i = 0; i < nack.count; i++) {
+        if (!stream_groups_find_pending(&group, ids[i], &pending) &&
+            !(nack.is_forced && stream_entries_get(&stream, ids[i], NULL)))
+            continue;
+        stream_groups_release(&group, &pending, count_after_nack(&nack, pending.is.delivery_count));
+        count++;
+    }
+    if (count > 0) blocking_signal(eval->shard, eval->database, eval->args[1]);
     resp_put_int(eval->out, count);
 }
 
@@ -93,7 +173,7 @@ static void put_rows(struct eval *eval, struct stream_groups_range range, uint64
         resp_put_array(eval->out, 4);
         cmd_stream_put_id(eval, pending.id);
         resp_put_bulk(eval->out, stream_groups_consumer_name(range.group, pending.is.consumer));
-        resp_put_int(eval->out, own_ms);
+        resp_put_int(eval->out, stream_groups_is_released(&pending) ? -1 : own_ms);
         resp_put_int(eval->out, (int64_t)pending.is.delivery_count);
         count++;
     }
@@ -157,11 +237,12 @@ static bool claim_entry(struct claim *claim, struct pending *pending)
     } else if (cmd_stream_idle(claim->now_ms, pending->is.delivered_ms) < claim->idle_ms) {
         return false;
     }
-    pending->is.delivered_ms = claim->delivered_ms;
-    pending->is.delivery_count = claim->delivery_count >= 0
-                                     ? (uint64_t)claim->delivery_count
-                                     : pending->is.delivery_count + !claim->ids_only;
-    stream_groups_assign(&claim->group, pending, claim->consumer.is.number);
+    uint64_t count = claim->ids_only ? pending->is.delivery_count
+                                     : stream_groups_next_count(pending);
+    if (claim->delivery_count >= 0) count = (uint64_t)claim->delivery_count;
+    stream_groups_assign(
+        &claim->group, pending,
+        (struct stream_pending){claim->consumer.is.number, claim->delivered_ms, count});
     buf_append(claim->claimed, &pending->id, sizeof pending->id);
     return true;
 }
@@ -255,6 +336,9 @@ void cmd_xclaim(struct eval *eval)
             (void)claim_entry(&claim, &pending); /* The reply lists the claimed ids. */
         }
     }
+    /* A blocked XREADGROUP CLAIM expects neither a backdated nor a forced delivery. */
+    if (claim.is_forced || claim.delivered_ms < claim.now_ms)
+        blocking_signal(eval->shard, eval->database, eval->args[1]);
     end_claim(&claim);
 }
 

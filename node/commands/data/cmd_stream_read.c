@@ -1,6 +1,7 @@
 /* cmd_stream_read.c - XREAD and XREADGROUP: blocking and non-blocking reads of new stream entries. */
 #include "node/commands/data/cmd_stream.h"
 #include "node/engine/blocking.h"
+#include "node/engine/locks/lock_manager.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
 
@@ -15,7 +16,8 @@
 struct source {
     struct entries stream;
     struct group group;
-    struct stream_id after; /* In a group, STREAM_ID_MAX stands for >: undelivered entries. */
+    struct stream_id after;  /* In a group, STREAM_ID_MAX stands for >: undelivered entries. */
+    int64_t longest_idle_ms; /* Of the pending entries that cannot be claimed yet. */
 };
 
 struct read {
@@ -23,6 +25,9 @@ struct read {
     bool is_grouped, has_group, is_noack, blocks;
     struct slice group, consumer;
     uint64_t limit, timeout_ms;
+    bool claims, may_index;
+    int64_t idle_ms;       /* The argument of CLAIM. */
+    struct buf *claimable; /* struct stream_id, of the current stream */
     int64_t now_ms;
     const struct slice *keys; /* The ids follow the keys. */
     uint32_t key_count;
@@ -47,6 +52,15 @@ static void read_timeout(struct read *read, uint32_t at)
     read->timeout_ms = (uint64_t)ms;
 }
 
+static void read_claim(struct read *read, uint32_t at)
+{
+    struct eval *eval = read->eval;
+    if (!read->is_grouped) task_fail(eval, "ERR The CLAIM" ONLY_TEXT);
+    read->claims = true;
+    read->idle_ms = cmd_stream_int(eval, at, "ERR min-idle-time is not an integer or out of range");
+    if (read->idle_ms < 0) task_fail(eval, "ERR min-idle-time must be a positive integer");
+}
+
 /* Returns the position of the first key. getkeys.c uses the same rule. */
 static uint32_t read_options(struct read *read)
 {
@@ -66,6 +80,8 @@ static uint32_t read_options(struct read *read)
             return at + 1;
         } else if (left >= 1 && slice_equal_fold(word, "block")) {
             read_timeout(read, ++at);
+        } else if (left >= 1 && slice_equal_fold(word, "claim")) {
+            read_claim(read, ++at);
         } else if (slice_equal_fold(word, "noack")) {
             if (!read->is_grouped) task_fail(eval, "ERR The NOACK" ONLY_TEXT);
             read->is_noack = true;
@@ -149,9 +165,9 @@ static void put_head(const struct read *read, uint32_t i, uint64_t count)
 }
 
 static struct collection_raw_walk *walk_after(const struct read *read, uint32_t i,
-                                              struct stream_id id, uint64_t *count)
+                                              struct stream_id id, uint64_t limit, uint64_t *count)
 {
-    const uint64_t limit = stream_id_next(&id) ? read->limit : 0;
+    if (!stream_id_next(&id)) limit = 0;
     return stream_entries_walk(&read->sources[i].stream, id, STREAM_ID_MAX, limit, 0, count);
 }
 
@@ -159,7 +175,8 @@ static bool serve_plain(const struct read *read, uint32_t i)
 {
     struct stream_entries_entry entry;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = walk_after(read, i, read->sources[i].after, &count);
+    struct collection_raw_walk *walk = walk_after(read, i, read->sources[i].after, read->limit,
+                                                  &count);
     if (count == 0) return false;
     put_head(read, i, count);
     while (stream_entries_next(walk, &entry))
@@ -175,35 +192,99 @@ static void touch_after_empty_read(const struct read *read, struct consumer *con
         cmd_stream_touch_consumer(consumer, read->now_ms, false);
 }
 
-static bool serve_new(const struct read *read, uint32_t i)
+/* As in Redis, a released entry counts as delivered at Unix time 0. */
+static int64_t idle_time_of(const struct read *read, const struct pending *pending)
 {
-    struct source *source = &read->sources[i];
-    struct group *group = &source->group;
-    struct stream_entries_entry entry;
+    if (stream_groups_is_released(pending)) return (int64_t)read->eval->now.wall_ms;
+    return cmd_stream_idle(read->now_ms, pending->is.delivered_ms);
+}
+
+/* Fills read.claimable, and returns its length. As in Redis, a deleted entry is skipped and stays pending. */
+static NOINLINE uint64_t find_claimable(const struct read *read, struct source *source)
+{
+    struct stream_groups_deliveries deliveries = stream_groups_deliveries(&source->group);
     struct pending pending;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = walk_after(read, i, group->is.last, &count);
-    if (count == 0 && blocking_is_queued(read->eval)) return false; /* Seen when it blocked. */
+    read->claimable->size = 0;
+    source->longest_idle_ms = 0;
+    while (count < read->limit && stream_groups_next_delivery(&deliveries, &pending)) {
+        if (idle_time_of(read, &pending) < read->idle_ms) {
+            source->longest_idle_ms = idle_time_of(read, &pending);
+            break;
+        }
+        if (!stream_entries_get(&source->stream, pending.id, NULL)) continue;
+        buf_append(read->claimable, &pending.id, sizeof pending.id);
+        count++;
+    }
+    return count;
+}
+
+static void redeliver(const struct read *read, const struct consumer *consumer,
+                      struct pending *pending)
+{
+    stream_groups_assign(consumer->group, pending,
+                         (struct stream_pending){consumer->is.number, read->now_ms,
+                                                 stream_groups_next_count(pending)});
+}
+
+static NOINLINE void deliver_claimable(const struct read *read, const struct consumer *consumer)
+{
+    const struct entries *stream = consumer->group->stream;
+    struct stream_entries_entry entry;
+    struct pending pending;
+    for (uint64_t at = 0; at < read->claimable->size; at += sizeof entry.id) {
+        memcpy(&entry.id, read->claimable->data + at, sizeof entry.id);
+        CHECK(stream_groups_find_pending(consumer->group, entry.id, &pending));
+        CHECK(stream_entries_get(stream, entry.id, &entry.value));
+        cmd_stream_begin_entry(stream, &entry, 2);
+        resp_put_int(read->eval->out, idle_time_of(read, &pending));
+        resp_put_int(read->eval->out, (int64_t)pending.is.delivery_count);
+        redeliver(read, consumer, &pending);
+    }
+}
+
+static void deliver_new(const struct read *read, struct group *group, uint64_t consumer,
+                        struct collection_raw_walk *walk)
+{
+    const struct stream_id deleted = stream_entries_deleted(group->stream);
+    const uint32_t extra_count = read->claims ? 2 : 0; /* No idle time, and no earlier delivery. */
+    struct stream_entries_entry entry;
+    struct pending pending;
+    for (bool is_first = true; stream_entries_next(walk, &entry); is_first = false) {
+        cmd_stream_begin_entry(group->stream, &entry, extra_count);
+        for (uint32_t i = 0; i < extra_count; i++) resp_put_int(read->eval->out, 0);
+        stream_groups_advance(group, entry.id, deleted, is_first);
+        if (read->is_noack) continue;
+        /* Found only if the group was rewound, or after FORCE. */
+        (void)stream_groups_find_pending(group, entry.id, &pending);
+        stream_groups_assign(group, &pending, (struct stream_pending){consumer, read->now_ms, 1});
+    }
+    stream_groups_put(group);
+}
+
+static bool serve_new(const struct read *read, uint32_t i)
+{
+    struct group *group = &read->sources[i].group;
+    const uint64_t claim_count = read->claims ? find_claimable(read, &read->sources[i]) : 0;
+    uint64_t count = 0;
+    struct collection_raw_walk *walk = walk_after(read, i, group->is.last,
+                                                  read->limit - claim_count, &count);
+    const bool is_empty = claim_count + count == 0;
+    if (is_empty && blocking_is_queued(read->eval)) return false; /* Seen when it blocked. */
+
+    /* A command that blocks cannot keep a large change. */
+    if (read->may_index && (!is_empty || !read->blocks)) stream_groups_index(group);
     struct consumer consumer;
     (void)cmd_stream_open_consumer(group, read->consumer, read->now_ms, &consumer);
-    if (count == 0) {
+    if (is_empty) {
         touch_after_empty_read(read, &consumer);
         return false;
     }
-    const struct stream_id deleted = stream_entries_deleted(&source->stream);
-    put_head(read, i, count);
-    for (bool is_first = true; stream_entries_next(walk, &entry); is_first = false) {
-        cmd_stream_put_entry(&source->stream, &entry);
-        stream_groups_advance(group, entry.id, deleted, is_first);
-        if (read->is_noack) continue;
-        (void)stream_groups_find_pending(group, entry.id,
-                                         &pending); /* Found only if the group was rewound. */
-        pending.is.delivered_ms = read->now_ms;
-        pending.is.delivery_count = 1;
-        stream_groups_assign(group, &pending, consumer.is.number);
-    }
-    stream_groups_put(group);
-    cmd_stream_touch_consumer(&consumer, read->now_ms, !read->is_noack);
+
+    put_head(read, i, claim_count + count);
+    if (claim_count > 0) deliver_claimable(read, &consumer);
+    if (count > 0) deliver_new(read, group, consumer.is.number, walk);
+    cmd_stream_touch_consumer(&consumer, read->now_ms, claim_count > 0 || !read->is_noack);
     return true;
 }
 
@@ -230,9 +311,7 @@ static bool serve_history(const struct read *read, uint32_t i)
             continue;
         }
         cmd_stream_put_entry(&source->stream, &entry);
-        pending.is.delivered_ms = read->now_ms;
-        pending.is.delivery_count++;
-        stream_groups_assign(&source->group, &pending, consumer.is.number);
+        redeliver(read, &consumer, &pending);
     }
     if (count == 0) touch_after_empty_read(read, &consumer);
     if (count > 0) cmd_stream_touch_consumer(&consumer, read->now_ms, false);
@@ -264,6 +343,26 @@ static struct slice marks_of(const struct read *read)
     return slice_of(marks, is_needed ? size : 0);
 }
 
+/* An XNACK in a long or cross-shard transaction signals the stream before it commits, and not again. */
+static bool has_uncommitted_writer(const struct eval *eval, struct slice key)
+{
+    const struct lock_request request = {
+        .access = LOCK_WRITE, .job = eval->job, .database = eval->database, .key = key};
+    return lock_check(eval->shard, &request) != 0;
+}
+
+/* An entry that is delivered from now on needs the whole min-idle-time, so no delivery has to wake the client. */
+static uint64_t time_to_next_claim(const struct read *read)
+{
+    int64_t longest_ms = 0;
+    for (uint32_t i = 0; read->claims && i < read->key_count; i++) {
+        if (has_uncommitted_writer(read->eval, read->keys[i])) return 1;
+        if (read->sources[i].longest_idle_ms > longest_ms)
+            longest_ms = read->sources[i].longest_idle_ms;
+    }
+    return (uint64_t)(read->idle_ms - longest_ms);
+}
+
 static void block_client(const struct read *read)
 {
     const struct blocking_request request = {.type = KEY_STREAM,
@@ -271,7 +370,9 @@ static void block_client(const struct read *read)
                                              .key_count = read->key_count,
                                              .timeout_ms = read->timeout_ms,
                                              .group = read->is_grouped ? &read->group : NULL,
-                                             .marks = marks_of(read)};
+                                             .marks = marks_of(read),
+                                             .claim = read->claims + (uint64_t)read->idle_ms,
+                                             .retry_after_ms = time_to_next_claim(read)};
     /* A newly created consumer must exist while the client is blocked. */
     if (collection_settle(read->eval)) blocking_wait(read->eval, &request);
 }
@@ -300,6 +401,12 @@ void cmd_xread(struct eval *eval)
     read_arguments(&read);
     read.sources = task_alloc(eval, read.key_count * sizeof *read.sources);
     for (uint32_t i = 0; i < read.key_count; i++) open_source(&read, i);
+    if (read.claims) {
+        read.claimable = task_buf(eval);
+        read.may_index = shard_refusal(eval->shard, CMD_WRITE) == NULL &&
+                         stream_entries_may_extend(eval);
+    }
+
     if (eval->protocol == 2) resp_put_array(eval->out, read.key_count);
     if (eval->protocol != 2) resp_put_map(eval->out, read.key_count, eval->protocol);
     for (uint32_t i = 0; i < read.key_count; i++) served += serve(&read, i);

@@ -6,6 +6,7 @@
 #include "node/sharding/migration/migration_inner.h"
 #include "node/transactions/cmd_once.h"
 #include "storage/format/compress.h"
+#include "storage/format/stream_notes.h"
 #include "storage/store_disk.h"
 
 #define BUILT_OFFSET (BATCH_BUILT_SIZE - EFFECT_HEADER_SIZE)
@@ -123,7 +124,8 @@ static enum migration_reason merge_reserved(struct eval *eval, const struct effe
 static bool is_supported(const struct eval *eval, const struct effect *effect)
 {
     const enum key_type type = effect_type(effect);
-    if ((type < KEY_JSON && !migration_wire_is_flat(effect)) || space_has_elements(effect->space))
+    if (space_has_elements(effect->space) ? !stream_notes_is_extension(effect->key, effect->value)
+                                          : type < KEY_JSON && !migration_wire_is_flat(effect))
         return true;
     return cluster_version_has(eval->shard, type == KEY_JSON ? WIRE_LEVEL_JSON : WIRE_LEVEL_CHUNKS);
 }

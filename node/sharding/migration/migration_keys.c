@@ -5,6 +5,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "storage/format/metadata.h"
+#include "storage/format/stream_notes.h"
 
 #define TIMER_HEADER_SIZE 9u
 
@@ -152,8 +153,8 @@ static void shift_stream_time(struct migration_shift *shift, uint8_t *at)
 static void shift_stream(struct migration_shift *shift, uint8_t section, struct slice *value)
 {
     /* In a delta, the effect's kind precedes the value. */
-    const uint64_t offset = value->size - sizeof(struct stream_pending);
-    if (offset > 1) return;
+    const uint64_t offset = value->size % sizeof(uint64_t);
+    if (value->size < sizeof(struct stream_pending) || offset > 1) return;
     uint8_t *at = make_writable(shift, value) + offset;
     if (section == ELEMENT_PENDING) {
         shift_stream_time(shift, at + offsetof(struct stream_pending, delivered_ms));
@@ -161,6 +162,16 @@ static void shift_stream(struct migration_shift *shift, uint8_t section, struct 
         shift_stream_time(shift, at + offsetof(struct stream_consumer, seen_ms));
         shift_stream_time(shift, at + offsetof(struct stream_consumer, active_ms));
     }
+}
+
+static void shift_delivery_index(struct migration_shift *shift, struct slice *key)
+{
+    const uint64_t group = stream_notes_number(*key);
+    if (group == 0 || group >= STREAM_TAG_SETTINGS || key->size < ELEMENT_PREFIX_SIZE + 16) return;
+    uint8_t *at = make_writable(shift, key) + ELEMENT_PREFIX_SIZE + 8;
+    put_u64(at, element_number(at) - STREAM_TIME_BIAS);
+    shift_stream_time(shift, at);
+    put_u64(at, __builtin_bswap64(get_u64(at) + STREAM_TIME_BIAS));
 }
 
 void migration_keys_shift(struct migration_shift *shift, struct effect *effect)
@@ -174,6 +185,7 @@ void migration_keys_shift(struct migration_shift *shift, struct effect *effect)
     } else if (key.data[0] < ELEMENT_MERGE && key.size >= ELEMENT_PREFIX_SIZE) {
         const uint8_t section = key.data[ELEMENT_ID_SIZE];
         if (section == ELEMENT_DUE) shift_key(shift, &effect->key, ELEMENT_PREFIX_SIZE);
+        if (section == ELEMENT_NOTES) shift_delivery_index(shift, &effect->key);
         if (section == ELEMENT_CONSUMER || section == ELEMENT_PENDING)
             shift_stream(shift, section, &effect->value);
     }

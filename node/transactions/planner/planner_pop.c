@@ -147,10 +147,14 @@ static bool read_options(const struct planner *planner, struct blocking_request 
 {
     const struct slice *args = planner->part->args;
     int64_t timeout_ms = -1;
+    int64_t idle_ms = 0;
     for (uint32_t at = 1; at + 2 < planner->keys[0].at; at++) {
         if (slice_equal_fold(args[at], "group")) {
             request->group = &args[at + 1];
             at += 2;
+        } else if (slice_equal_fold(args[at], "claim") && slice_int64(args[at + 1], &idle_ms)) {
+            request->claim = 1 +
+                             (uint64_t)idle_ms; /* The poll of other shards finds idle entries. */
         } else if (slice_equal_fold(args[at], "block") && !slice_int64(args[++at], &timeout_ms)) {
             return false;
         }
