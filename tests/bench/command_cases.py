@@ -158,7 +158,7 @@ BITMAP = Dataset("bitmap", 10_000, lambda n: [
     *each(read_all, "GET k | BITCOUNT k 1 -2 | BITPOS sparse 1"),
     read("BITCOUNT k"), write("SETBIT k $r 1", before="SETBIT k $r 0"),
     *each(write, "BITFIELD k INCRBY u8 #$r 1 | SETRANGE k $r $u | APPEND k 0123456789"),
-    write_all("BITOP XOR out k other"), write(RENAME), *WHOLE_KEY,
+    *each(write_all, "BITOP XOR out k other | BITOP DIFF out k other | BITOP ONE out k other"), write(RENAME), *WHOLE_KEY,
 ])
 
 HYPERLOGLOG = Dataset("hyperloglog", 1500, lambda n: load_sets("PFADD", lambda at: [at], n), [
@@ -294,6 +294,21 @@ CONSUMER_GROUP = Dataset("consumer-group", 100, lambda n: [
     write("XGROUP CREATECONSUMER k g new ; XGROUP DELCONSUMER k g new"),
 ])
 
+# The same with a delivery index.
+CLAIMS = Dataset("claiming-group", 100, lambda n: [
+    *load_stream(n), ["XGROUP", "CREATE", "k", "g", 0], ["XREADGROUP", "GROUP", "g", "me", "CLAIM", 0, "STREAMS", "k", ">"],
+], [
+    *each(write, "XREADGROUP GROUP g me COUNT 3 CLAIM 0 STREAMS k > | XNACK k g FAIL IDS 1 $r-1"),
+])
+
+# Each entry is from another producer.
+PRODUCERS = Dataset("idempotent-producers", 100, lambda n: [
+    ["XADD", "k", "1-1", "body", 0], *(["XADD", "k", "IDMP", at, "first", "*", "body", at] for at in range(n)),
+], [
+    *each(write, "XADD k IDMP me $u * body $v | XADD k IDMPAUTO me * body $u | XADD k IDMP $r first * body $v"),
+    *each(write, "XIDMPRECORD k other $u 1-1 | XCFGSET k IDMP-MAXSIZE 100"),
+])
+
 JSON = Dataset("json", 20, lambda n: [["JSON.SET", "k", "$", document(n)]], [
     *each(read_all, "JSON.GET k | JSON.GET k $.count | JSON.GET k $..id | JSON.MGET k k $.name | JSON.TYPE k $.name"),
     *each(read_all, "JSON.ARRLEN k $.items | JSON.ARRINDEX k $.tags 2 | JSON.OBJKEYS k | JSON.OBJLEN k | JSON.RESP k"),
@@ -329,4 +344,4 @@ SEARCH = Dataset("search", 100, lambda n: [
 
 DATASETS = [KEYS, STRING, TEXTS, BITMAP, HYPERLOGLOG, HASH, EXPIRING_HASH, LARGE_FIELD, LIST, OLD_LIST, OLD_LIST_WITH_GAP, SET,
             WEIGHTS, SORTED_SET, EQUAL_SCORES, LONG_MEMBERS, GEO, SET_RESULTS, SORTED_RESULTS, STREAM, OLD_STREAM,
-            CONSUMER_GROUP, JSON, SEARCH]
+            CONSUMER_GROUP, CLAIMS, PRODUCERS, JSON, SEARCH]

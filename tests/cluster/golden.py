@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,readers,rules,search,shards}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,intents,json,lease,readers,rules,search,shards,streams}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -146,6 +146,13 @@ def write_rules(path):
         pack(node.data, path)
 
 
+def write_streams(path):
+    """A delivery index, released entries, and deduplication records whose ids are too late to expire."""
+    write_twice(path, [line.split() for line in """XADD s 1 f v, XADD s 2 f v, XADD s 3 f v, XGROUP CREATE s g 0,
+        XREADGROUP GROUP g c STREAMS s >, XNACK s g FAIL IDS 2 3 2, XSETID s 99999999999999, XCFGSET s IDMP-MAXSIZE 2,
+        XADD s IDMP p i * f v, XADD s IDMPAUTO p * f v""".split(",")])
+
+
 def write_json(path):
     """Documents and an index."""
     write_twice(path, ["FT.CREATE idx ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG".split(),
@@ -257,7 +264,7 @@ def main():
     harness.BIN = os.path.abspath(sys.argv[1])
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
                "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
-               "search.tar.gz": write_search, "encrypted.tar.gz": write_encrypted,
+               "search.tar.gz": write_search, "streams.tar.gz": write_streams, "encrypted.tar.gz": write_encrypted,
                "readers.tar.gz": write_readers}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:

@@ -55,7 +55,8 @@ CALLS = [call.split() for call in f"""
     XGROUP CREATECONSUMER <w> g c, XGROUP DELCONSUMER <w> g c, XGROUP DESTROY <w> g, XGROUP SETID <w> g 0,
     XINFO CONSUMERS <r> g, XINFO GROUPS <r>, XINFO STREAM <r>, XLEN <e>, XPENDING <r> g, XRANGE <r> - +,
     XREAD COUNT 1 BLOCK 1 STREAMS <r> <r> 0 0, XREADGROUP GROUP g streams NOACK STREAMS <r> <r> 0 0, XREVRANGE <r> + -,
-    XSETID <w> 1, XTRIM <w> MAXLEN 1, XACKDEL <w> g IDS 1 1, XDELEX <w> IDS 1 1,
+    XSETID <w> 1, XTRIM <w> MAXLEN 1, XACKDEL <w> g IDS 1 1, XDELEX <w> IDS 1 1, XNACK <w> g FAIL IDS 1 1,
+    XCFGSET <w> IDMP-MAXSIZE 1, XIDMPRECORD <w> p i 1,
 
     GEOADD <w> 0 0 x, GEODIST <r> x y, GEOHASH <r> x, GEOPOS <r> x, GEORADIUS <r> 0 0 1 m,
     GEORADIUS <r> 0 0 1 m ASC STORE <w>, GEORADIUSBYMEMBER <r> store 1 m STOREDIST <w>, GEORADIUSBYMEMBER_RO <r> x 1 m,
@@ -70,7 +71,7 @@ CALLS = [call.split() for call in f"""
 """.split(",")]
 
 OF_REDIS_8 = """HEXPIRE HEXPIREAT HEXPIRETIME HGETDEL HGETEX HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HSETEX HTTL
-    INCREX MSETEX XACKDEL XDELEX""".split()
+    INCREX MSETEX XACKDEL XCFGSET XDELEX XIDMPRECORD XNACK""".split()
 
 RULES = ("%R~r:*", "%W~w:*", "~rw:*")
 ALLOWED = {"r": ("r", "rw"), "w": ("w", "rw"), "rw": ("rw",), "e": ("r", "w", "rw")}

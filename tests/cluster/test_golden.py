@@ -161,6 +161,20 @@ class Golden(unittest.TestCase):
             self.assertEqual(8, node.status()["level"])
             self.assertEqual(0, cluster.kvctl("check").returncode)
 
+    def test_released_entries_and_deduplication_records_of_release_0_5(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "streams.tar.gz"), node.data)
+            with node.start().wait_serving().client(30) as client:
+                for database in range(2):
+                    client.call("SELECT", database)
+                    [[_, claimed]] = client.call(*"XREADGROUP GROUP g d COUNT 3 CLAIM 0 STREAMS s >".split())
+                    self.assertEqual([b"3-0", b"2-0", b"1-0"], [entry[0] for entry in claimed])
+                    # Two duplicates; then a third record evicts the first.
+                    for option, sequence in ("IDMPAUTO p", 2), ("IDMP p i", 1), ("IDMP p j", 3), ("IDMP p i", 4):
+                        self.assertEqual(b"99999999999999-%d" % sequence, client.call(*f"XADD s {option} * f v".split()))
+            self.assertEqual(0, cluster.kvctl("check").returncode)
+
     def test_pending_intents_of_release_0_3(self):
         folder = harness.work_directory("-intents")
         unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)

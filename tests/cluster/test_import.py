@@ -235,8 +235,8 @@ class Moving(ImportTest):
         named = ['"stream" .*max-value', '"value" .*max-value', '"member" .*max-value', '"kkk.*65500', '"" .*empty']
         if self.release == "8.8":
             run(self.theirs, [("ARSET", "array", 5, "text that is long", 7, "0.5", "s"),
-                              ("XADD", "idempotent", "IDMP", "p", "i", "*", "f", "v"), ("VADD", "vectors", "VALUES", 2, 1, 2, "e")])
-            named += ['"array" .*array', '"vectors"', '"idempotent" .*producers']
+                              ("VADD", "vectors", "VALUES", 2, 1, 2, "e")])
+            named += ['"array" .*array', '"vectors"']
         for source in ((self.url, "--no-follow"), (self.saved(),)):
             self.ours.call("FLUSHALL")
             done = self.copy(*source, code=REFUSED)

@@ -91,13 +91,18 @@ def timed(is_free):
     return compare
 
 
-def without_newer_fields(reply):
-    """XINFO of Redis 8 also describes idempotent producers and XNACK."""
+NEWER_FIELDS = {b"idmp-duration": 100, b"idmp-maxsize": 100, b"pids-tracked": 0, b"iids-tracked": 0, b"iids-added": 0,
+                b"iids-duplicates": 0, b"nacked-count": 0}
+
+
+def with_newer_fields_last(reply):
+    """Moves the fields that Redis 8 has added to XINFO to the end, and drops those that have their default."""
     if reply.parts is None:
         return reply
-    dropped = {at + step for at, part in enumerate(reply.parts) for step in (0, 1)
-               if part.parts is None and part.value.startswith((b"idmp-", b"pids-", b"iids-", b"nacked-"))}
-    parts = [without_newer_fields(part) for at, part in enumerate(reply.parts) if at not in dropped]
+    newer = [at for at, part in enumerate(reply.parts) if part.parts is None and part.value in NEWER_FIELDS]
+    parts = [with_newer_fields_last(part) for at, part in enumerate(reply.parts) if at not in newer and at - 1 not in newer]
+    for name, value in (reply.parts[at:at + 2] for at in newer):
+        parts += [name, value] if number(value) != NEWER_FIELDS[name.value] else []
     kind = reply.raw[:1]
     raw = b"%s%d\r\n" % (kind, len(parts) // (2 if kind == b"%" else 1)) + b"".join(part.raw for part in parts)
     return reply._replace(raw=raw, value=[part.value for part in parts], parts=parts)
@@ -115,6 +120,7 @@ RULES = {name: rule for names, rule in (
     (b"SCAN", lambda theirs, ours: theirs.value[0] == ours.value[0] and unordered()(theirs.parts[1], ours.parts[1])),
     (b"OBJECT|ENCODING", encodings),
     (b"XPENDING", timed(lambda path: len(path) == 2 and path[1] == -2)),
+    (b"XREADGROUP", timed(lambda path: path[-1] == -2)),  # The idle time of a claimed entry.
     (b"XINFO", timed(lambda path: path[-1] in STREAM_TIMES or (path[-3:-2], path[-1]) == ((b"pending",), -2))),
 ) for name in names.split()}
 
@@ -133,7 +139,7 @@ def same(command, theirs, ours):
     if is_scan(command) and theirs.parts and ours.parts:
         return same_scan(command, theirs, ours)
     if name == b"XINFO":
-        theirs = without_newer_fields(theirs)
+        theirs, ours = map(with_newer_fields_last, (theirs, ours))
     if name == b"SETRANGE":  # Limits: max-value here.
         return theirs.raw.startswith(b"-ERR string exceeds maximum") and ours.raw.startswith(b"-TOOBIG")
     if name == b"OBJECT|IDLETIME":

@@ -199,6 +199,38 @@ XACK key group id...
 !XPENDING key group
 !XRANGE key - +
 """
+CLAIMS = """
+XADD key top name value
+XNACK key group SILENT|FAIL|FATAL IDS ids [RETRYCOUNT,count] [FORCE]
+XNACK key group SILENT|FAIL [FORCE] IDS ids
+!XREADGROUP GROUP group consumer COUNT 1|3|length CLAIM idle [NOACK] STREAMS key,>|key,>|key,0|key,key,>,>
+!XREADGROUP GROUP group consumer CLAIM idle BLOCK wait COUNT 2 STREAMS key >
+!XCLAIM key group consumer idle id... [JUSTID] [IDLE,9000000]
+!XAUTOCLAIM key group consumer idle end [COUNT,count] [JUSTID]
+XACK,key,group|XDEL,key id
+XACKDEL key group [policy] IDS ids
+!XGROUP DELCONSUMER key group consumer
+!XPENDING key group [-,+,count|-,+,count,consumer|IDLE,3600000,-,+,count]
+!XINFO STREAM,key,FULL|CONSUMERS,key,group
+"""
+# The ids of all streams are far in the future, so they do not come from a clock, and no record expires.
+PRODUCERS = """
+!XADD key NOMKSTREAM [MAXLEN,length] IDMP consumer name *|*|*|*|1-* name value
+!XADD key NOMKSTREAM IDMP consumer digit * F 1
+!XADD key NOMKSTREAM IDMPAUTO consumer * F,1|GG,2|G,G2...
+!XADD key NOMKSTREAM IDMPAUTO,consumer|IDMP,consumer,digit... * name value
+XCFGSET key [IDMP-MAXSIZE,count] [IDMP-DURATION,100|IDMP-DURATION,86401|IDMP-DURATION,count]
+!XIDMPRECORD key COPIER|COPIER|COPIER,X 1 99999999999999-0|99999999999999-1|id
+!XINFO STREAM key
+"""
+OPTIONS = """
+!SET|APPEND X|Y|Z value
+!SETBIT X|Y|Z offset 1
+BITOP DIFF|DIFF1|ANDOR|ONE X|OUT|OUT X|Y|Z|X|Y|Z|NONE|key...
+!GET OUT
+ZUNION|ZINTER 2 key key [WEIGHTS,digit,digit] AGGREGATE COUNT WITHSCORES
+ZUNIONSTORE|ZINTERSTORE key keys AGGREGATE COUNT
+"""
 PAIRS = """
 !MSETEX pairs [NX|XX] [EX,seconds|PX,milliseconds|KEEPTTL]
 MSETEX pairs [NX|XX|KEEPTTL] [EXAT,future|PXAT,futurems|EXAT,0] [NX|XX|KEEPTTL]
@@ -356,7 +388,10 @@ class Family:
     def make(self, rng):
         line = rng.choice(KEYS.strip().splitlines() if rng.random() < 0.04 else self.lines)
         words = expand(rng, self.size, line)
-        return spoil(rng, words) if rng.random() < 0.08 and not line.startswith("!") else words
+        if rng.random() >= 0.08 or line.startswith("!"):
+            return words
+        spoiled = spoil(rng, words)
+        return words if words[0] == b"HSETEX" and b"NX" in spoiled else spoiled  # That is an option of Valkey.
 
 
 class Streams(Family):
@@ -369,6 +404,18 @@ class Streams(Family):
             commands.append(encode(["XGROUP", "CREATE", key, "G", 0, "MKSTREAM"]))
             commands.append(encode(["XREADGROUP", "GROUP", "G", "C", "COUNT", count // 2 + 1, "STREAMS", key, ">"]))
         return commands
+
+
+class Claims(Streams):
+    """The groups have a delivery index from the start, so deliveries within one millisecond keep their order."""
+
+    def begin(self, rng, number):
+        return [*super().begin(rng, number), *(encode(["XNACK", key, "G", "FAIL", "IDS", 1, 1]) for key in "ab")]
+
+
+class Producers(Family):
+    def begin(self, rng, number):
+        return [*super().begin(rng, number), *(encode(["XADD", key, 99999999999999, "F", 1]) for key in "ab")]
 
 
 class Strings:
@@ -402,4 +449,6 @@ OF_7_4 = [*OF_7_0, Family("scores", "ZINCRBY key decimal name\nZRANK|ZREVRANK ke
           Streams("streams", STREAMS, None, None), Streams("trims", TRIMS, None, None),
           Streams("last entries", LAST_ENTRIES, None, None)]
 OF_8 = [Family("fields", FIELDS, "HSET", lambda _, number: [number, number]), Family("increx", INCREX, None, None),
-        Family("pairs", PAIRS, None, None), Streams("references", REFERENCES, None, None)]
+        Family("pairs", PAIRS, None, None), Streams("references", REFERENCES, None, None), Family("options", OPTIONS, "ZADD", scored)]
+# These leave state that older releases cannot store.
+OF_8_8 = [Claims("claims", CLAIMS, None, None), Producers("producers", PRODUCERS, None, None)]

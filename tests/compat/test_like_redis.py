@@ -389,6 +389,21 @@ class LikeRedis(unittest.TestCase):
     def test_newer_commands_beside_redis_8(self):
         self.compare(Redis("8.8"), 10, random_types.OF_8)
 
+    def test_claims_and_idempotent_producers(self):
+        self.compare(Redis("8.8"), 10, random_types.OF_8_8)
+
+    def test_options_of_redis_8_across_shards_and_in_chunks(self):
+        families = [*random_types.OF_8_8, *(one for one in random_types.OF_8 if one.name == "options")]
+        self.compare(Redis("8.8"), 4, families, is_split=True, string_chunk_size=3)
+
+    def test_options_of_valkey(self):
+        lines = """HSETEX h XX FIELDS 1 a 1, EXISTS h, HSETEX h NX FIELDS 1 a 2, HSETEX h nx FIELDS 1 b 3, HSETEX h NX XX FIELDS 1 a 4,
+            HSETEX h XX XX FNX EX 900 FIELDS 1 c 5, HSETEX h XX FNX FIELDS 1 c 6, HSETEX new NX FXX FIELDS 1 a 7, HGETALL h,
+            ZADD z 1 a 2 b, HSETEX z NX FIELDS 1 a 8, ZSCAN z 0 NOSCORES, ZSCAN z 0 noscores MATCH b, ZSCAN no 0 NOSCORES"""
+        with Redis("valkey") as redis, Cluster(1) as cluster:
+            with contextlib.closing(Both(redis, cluster.nodes[0], 3, likeness.same)) as both:
+                both.exchange([line.encode().split() for line in lines.split(",")])
+
     def test_split_databases(self):
         """The most frequent keys, a, b and c, are in three different shards."""
         self.compare(Redis("7.4"), 4, [random_types.Strings(), *random_types.OF_7_4], is_split=True)

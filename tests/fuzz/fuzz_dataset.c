@@ -31,15 +31,14 @@ static struct effect read_effect(struct reader *in)
     return effect;
 }
 
-static void patch_all(struct fixture *fixture)
+static void patch_all(struct fixture *fixture, uint16_t version)
 {
-    static struct ctl_import import = {.value_size_max = KIB};
+    static struct ctl_import import = {.value_size_max = KIB, .has_noted_downgrade = true};
     static struct target target;
     struct journal_cursor cursor = journal_keys(&fixture->journal, 0);
     struct patch patch = {.target = &target, .journal = &fixture->journal};
     struct dataset_item item;
-    target = (struct target){
-        .import = &import, .version = RDB_VERSION_7_4, .has_cheap_ranges = true};
+    target = (struct target){.import = &import, .version = version, .has_cheap_ranges = true};
     while (journal_next_key(&cursor, &patch.key, &patch.before)) {
         const uint64_t count = target.batch.count;
         if (element_id_is_none(&patch.before.id) ||
@@ -50,18 +49,17 @@ static void patch_all(struct fixture *fixture)
             continue;
         if (!patch_collection(&patch)) CHECK(target.batch.count == count);
     }
-    journal_reset(&fixture->journal);
     buf_close(&target.batch.commands);
 }
 
 /* Whatever is exported without an error is a well-formed file. */
-static void encode_all(struct dataset *dataset)
+static void encode_all(struct dataset *dataset, uint16_t version)
 {
-    struct encoder encoder = {.dataset = dataset, .version = RDB_VERSION_7_4};
+    struct encoder encoder = {.dataset = dataset, .version = version};
     struct dataset_cursor cursor = dataset_keys(dataset, 0, slice_text(""));
     struct rdb_file file;
     uint64_t count = 0;
-    buf_text(&encoder.out, "REDIS0012");
+    buf_printf(&encoder.out, "REDIS%04u", version);
     (void)dataset_libraries(dataset, &encoder.out);
     for (struct dataset_item item; dataset_next(&cursor, &item);) {
         CHECK(encoder_version_of(&encoder, 0, &item) <= encoder.version);
@@ -123,11 +121,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             journal_init(&fixture.journal, &fixture.dataset);
         }
     }
-    if (fixture.journal.dataset != NULL) patch_all(&fixture);
+    if (fixture.journal.dataset != NULL) {
+        patch_all(&fixture, RDB_VERSION_7_4);
+        patch_all(&fixture, RDB_VERSION_REDIS);
+        journal_reset(&fixture.journal);
+    }
     dataset_close(&fixture.dataset);
     dataset_init(&fixture.dataset, fixture.store, FIXTURE_NOW_MS);
     fixture_resolve(&fixture);
-    encode_all(&fixture.dataset);
+    encode_all(&fixture.dataset, RDB_VERSION_7_4);
+    encode_all(&fixture.dataset, RDB_VERSION_REDIS);
     check_all(fixture.store);
     fixture_close(&fixture);
     return 0;

@@ -6,6 +6,7 @@
 #include "storage/format/block.h"
 #include "storage/format/long_name.h"
 #include "storage/format/metadata.h"
+#include "storage/format/stream_notes.h"
 #include "storage/format/string_chunk.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
@@ -51,7 +52,27 @@ static bool has_twin(struct census *census, uint8_t section, uint64_t number, st
     return keydir_find(census->elements, key) != NULL;
 }
 
-/* What is pending has an owner, and that has a name. */
+/* A pending entry that has a sequence is in the delivery index, at its time. */
+static bool is_indexed(struct census *census, const uint8_t *rest, struct slice value)
+{
+    uint8_t place[16 + STREAM_ID_SIZE];
+    put_u64(place, __builtin_bswap64(get_u64(value.data + 8) + STREAM_TIME_BIAS));
+    put_u64(place + 8, __builtin_bswap64(get_u64(value.data + sizeof(struct stream_pending))));
+    memcpy(place + 16, rest + 8, STREAM_ID_SIZE);
+    return has_twin(census, ELEMENT_NOTES, element_number(rest), slice_of(place, sizeof place));
+}
+
+/* The last 16 bytes name the pending entry of a place in an index, or the record of a place in a queue. */
+static bool is_note_sound(struct census *census, struct slice key)
+{
+    const uint64_t number = stream_notes_number(key);
+    if (number == 0 || (number >= STREAM_TAG_SETTINGS && number != STREAM_TAG_QUEUE)) return true;
+    const struct slice name = slice_of(key.data + key.size - STREAM_ID_SIZE, STREAM_ID_SIZE);
+    return number == STREAM_TAG_QUEUE ? has_twin(census, ELEMENT_NOTES, STREAM_TAG_RECORD, name)
+                                      : has_twin(census, ELEMENT_PENDING, number, name);
+}
+
+/* What is pending has an owner, which has a name or is the group. */
 static bool is_of_stream_sound(struct census *census, const struct keydir_info *info)
 {
     const uint8_t section = info->key.data[ELEMENT_ID_SIZE];
@@ -60,9 +81,13 @@ static bool is_of_stream_sound(struct census *census, const struct keydir_info *
     census->counts[section]++;
     if (section == ELEMENT_ENTRY)
         return stream_id_compare(stream_id_at(rest), census->metadata.last) <= 0;
+    if (section == ELEMENT_NOTES) return is_note_sound(census, info->key);
     if (section != ELEMENT_CONSUMER && section != ELEMENT_PENDING) return true;
     const uint64_t consumer = get_u64(info->inline_value.data);
-    return has_twin(census, ELEMENT_ALIAS, consumer, (struct slice){0}) &&
+    const bool has_sequence = info->inline_value.size > sizeof(struct stream_pending);
+    if (has_sequence && !is_indexed(census, rest, info->inline_value)) return false;
+    const bool is_released = has_sequence && consumer == element_number(rest);
+    return (is_released || has_twin(census, ELEMENT_ALIAS, consumer, (struct slice){0})) &&
            (section == ELEMENT_CONSUMER ||
             has_twin(census, ELEMENT_OWNED, consumer, slice_of(rest + 8, STREAM_ID_SIZE)));
 }

@@ -121,6 +121,7 @@ static const struct {
           "hpexpireat hset hsetex hsetnx linsert lpush lpushx lrem lset ltrim mset msetex msetnx "
           "persist pexpire pexpireat pfadd psetex restore rpush rpushx sadd set setex setnx "
           "setrange srem unlink xack xackdel xadd xautoclaim xclaim xdel xdelex xgroup xsetid "
+          "xcfgset xidmprecord xnack "
           "xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore"},
     {"b", "bitfield blmpop blpop brpop bzmpop bzpopmax bzpopmin decr decrby delex delifeq eval "
           "getdel getex getset hgetdel hgetex hincrby hincrbyfloat incr incrby incrbyfloat increx "

@@ -18,6 +18,9 @@
 #define UNLOCK_SCRIPT                                                                              \
     "if redis.call(\"get\",KEYS[1]) == ARGV[1] then return redis.call(\"del\",KEYS[1]) else "      \
     "return 0 end"
+#define IDEMPOTENT_SCRIPT                                                                          \
+    "local id = redis.pcall('xadd',KEYS[1],'99999999999999-*','f',0) "                             \
+    "if id.err then return id end return redis.pcall('xadd',KEYS[1],unpack(ARGV))"
 
 static const struct form {
     enum mixed_family family;
@@ -258,6 +261,7 @@ static void add_other(struct expansion *to, char letter)
     case 'b': add_number(part, mixed_below(mixed, 8) == 0 ? "0." : "0.0", 1 + database); break;
     case 'B': add_number(part, "", 1 + mixed_below(mixed, 40)); break;
     case 'U': add(part, slice_text(UNLOCK_SCRIPT)); break;
+    case 'I': add(part, slice_text(IDEMPOTENT_SCRIPT)); break;
     case '_': add(part, slice_text("")); break;
     case 'r':
         add(part, buf_slice(&mixed->generator.payloads[mixed_below(mixed, MIXED_PAYLOADS)]));

@@ -54,7 +54,8 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
                request->op->user == &request->client->mixed->users[MIXED_ADMIN];
     if (request->client->mixed->is_stalled && locks_database(command, check, wrapper)) return false;
     if (wrapper == MIXED_ALONE) return true;
-    if (check >= CHECK_SUCCEEDS || check == CHECK_UNLOCK || (command->flags & CMD_ALONE) != 0)
+    if (check >= CHECK_SUCCEEDS || command->kind == COMMAND_SCRIPT ||
+        (command->flags & CMD_ALONE) != 0)
         return false;
     /* The commit order names an expired key by its database after the swap. */
     if (is_named(command, "swapdb")) return request->is_last;
