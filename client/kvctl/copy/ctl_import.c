@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/copy/target.h"
 #include "node/types/json/document.h"
 #include "storage/base/hash.h"
@@ -15,15 +14,6 @@
 
 #define TIMEOUT_MS 30000 /* longer than a leader change */
 #define SIGNAL_COUNT 4u
-
-FILE *ctl_import_temporary_file(void)
-{
-    char message[ERR_MESSAGE_SIZE];
-    int fd = -1;
-    FILE *file = temporary_file(temporary_root(), &fd, message) == OK ? fdopen(fd, "w") : NULL;
-    if (file == NULL && fd >= 0) (void)close(fd);
-    return file;
-}
 
 /* ---- failures -------------------------------------------------------------------------------- */
 

@@ -74,8 +74,6 @@ enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
                              void (*run)(struct ctl_import *import, const struct ctl_args *args));
 /* Returns a size option of the cluster, or @otherwise if the user may not read it. */
 uint64_t ctl_import_option(struct ctl_import *import, const char *name, uint64_t otherwise);
-/* Creates an unlinked file in TMPDIR. Returns NULL and sets errno on failure. */
-FILE *ctl_import_temporary_file(void);
 void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *code,
                      const char *format, ...) __attribute__((format(printf, 4, 5)));
 bool ctl_import_is_signalled(void);

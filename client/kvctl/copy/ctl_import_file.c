@@ -16,6 +16,7 @@
 
 #include "client/kvctl/backup/age.h"
 #include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/backup/temporary_file.h"
 #include "client/kvctl/copy/target_index.h"
 #include "client/kvctl/copy/mirror.h"
 #include "node/types/rdb_function.h"
@@ -30,6 +31,7 @@ struct input {
     struct ctl_import *import;
     const struct ctl_args *args;
     const char *path;
+    struct temporary_file *spool; /* The copy of a pipe, or NULL. */
     uint8_t *bytes;
     uint64_t size;
     uint64_t read_size; /* bytes read so far, including rereads */
@@ -53,7 +55,8 @@ static void on_read(void *context, uint64_t size)
     const uint64_t before = source->read_size;
     source->read_size += size;
     if (source->read_size / RESIDENT_SIZE == before / RESIDENT_SIZE) return;
-    (void)madvise(source->bytes, source->size, MADV_DONTNEED); /* A failure is harmless. */
+    if (source->spool == NULL)
+        (void)madvise(source->bytes, source->size, MADV_DONTNEED); /* A failure is harmless. */
     if (source->is_verified) return;
     ctl_progress_show(&source->import->progress, source->read_size / 2, source->size);
 }
@@ -146,8 +149,9 @@ static void import_piped_backup(struct input *source, int fd, struct slice consu
 static void map(struct input *source, int fd)
 {
     if (!ctl_import_accepts(source->import, source->args, CTL_IMPORT_RDB)) return;
-    source->bytes = mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
-    if (source->bytes != MAP_FAILED) return;
+    source->bytes = source->spool != NULL ? temporary_file_map(source->spool)
+                                          : mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (source->bytes != NULL && source->bytes != MAP_FAILED) return;
     source->bytes = NULL;
     reject_path(source, source->size == 0 ? "it is empty" : strerror(errno));
 }
@@ -167,14 +171,14 @@ static uint64_t read_chunk(struct input *source, int fd, uint8_t chunk[CHUNK_SIZ
     return size;
 }
 
-/* Copies the @size bytes in @chunk, then the rest of @fd, to @out. Returns false and sets errno if a write fails. */
-static bool spool(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE], uint64_t size, FILE *out)
+/* Copies the @size bytes in @chunk, then the rest of @fd, to the spool. False: see errno. */
+static bool spool(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE], uint64_t size)
 {
     for (; size > 0; size = read_chunk(source, fd, chunk)) {
         source->size += size;
-        if (fwrite(chunk, 1, size, out) != size) return false;
+        if (!temporary_file_append(source->spool, slice_of(chunk, size))) return false;
     }
-    return fflush(out) == 0;
+    return true;
 }
 
 static void map_pipe(struct input *source, int fd)
@@ -189,16 +193,16 @@ static void map_pipe(struct input *source, int fd)
     }
     rdb_file_begin(&file, start);
     if (start.size > 0 && file.wrong != NULL) reject_content(source, &file, 0);
-    FILE *out = ctl_import_temporary_file();
-    if (out == NULL || !spool(source, fd, chunk, start.size, out)) {
+    source->spool = temporary_file_create(temporary_root());
+    if (source->spool == NULL || !spool(source, fd, chunk, start.size)) {
         ctl_import_fail(source->import, CTL_REFUSED, "file",
                         "%s: cannot store it in %s: %s; set TMPDIR to a writable directory with "
                         "space for the whole file",
                         source->path, temporary_root(), strerror(errno));
+    } else {
+        map(source, -1);
     }
-    if (out == NULL) return;
-    map(source, fileno(out));
-    (void)fclose(out); /* The data is flushed, and the mapping keeps the file. */
+    if (source->bytes == NULL) temporary_file_destroy(source->spool);
 }
 
 /* Sets source.bytes for an RDB file. Imports a backup or an archive at once. */
@@ -422,5 +426,6 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
     buf_close(&key);
     buf_close(&source.functions);
     buf_close(&source.module_data);
-    (void)munmap(source.bytes, source.size);
+    if (source.spool == NULL) (void)munmap(source.bytes, source.size);
+    temporary_file_destroy(source.spool);
 }

@@ -1,8 +1,9 @@
 #include "client/kvctl/copy/encoder.h"
 
 #include <errno.h>
-#include <sys/mman.h>
 
+#include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/backup/temporary_file.h"
 #include "client/kvctl/copy/ctl_import.h"
 #include "client/kvctl/copy/entries.h"
 #include "client/kvctl/copy/stream_state.h"
@@ -19,13 +20,15 @@ void encoder_flush(struct encoder *encoder)
     encoder->out.size = 0;
     if (encoder->error != 0 || bytes.size == 0) return;
     if (encoder->file == NULL) {
-        encoder->file = ctl_import_temporary_file();
-        encoder->owns_file = encoder->file != NULL;
+        if (encoder->spill == NULL) encoder->spill = temporary_file_create(temporary_root());
+        if (encoder->spill == NULL || !temporary_file_append(encoder->spill, bytes))
+            encoder->error = errno;
+    } else {
+        if (fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
+            fflush(encoder->file) != 0)
+            encoder->error = errno;
+        encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
     }
-    if (encoder->file == NULL || fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
-        fflush(encoder->file) != 0)
-        encoder->error = errno;
-    if (!encoder->owns_file) encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
     encoder->flushed_size += bytes.size;
 }
 
@@ -338,11 +341,9 @@ enum encoder_result encoder_append(struct encoder *encoder, uint32_t database,
 
 static void release_entry(struct encoder *encoder)
 {
-    if (encoder->mapping != NULL) (void)munmap(encoder->mapping, encoder->flushed_size);
-    if (encoder->owns_file) (void)fclose(encoder->file); /* Its contents are obsolete. */
-    encoder->mapping = NULL;
+    temporary_file_destroy(encoder->spill);
+    encoder->spill = NULL;
     encoder->file = NULL;
-    encoder->owns_file = false;
     encoder->flushed_size = encoder->out.size = 0;
 }
 
@@ -353,16 +354,14 @@ enum encoder_result encoder_entry(struct encoder *encoder, uint32_t database,
     const enum encoder_result result = encode(encoder, database, item, false);
     if (result != ENCODER_OK) return result;
     struct slice bytes = buf_slice(&encoder->out);
-    if (encoder->file != NULL) {
+    if (encoder->spill != NULL) {
         encoder_flush(encoder);
         if (encoder->error != 0) return ENCODER_FAILED;
-        void *mapping = mmap(NULL, encoder->flushed_size, PROT_READ, MAP_PRIVATE,
-                             fileno(encoder->file), 0);
-        if (mapping == MAP_FAILED) {
+        const uint8_t *mapping = temporary_file_map(encoder->spill);
+        if (mapping == NULL) {
             encoder->error = errno;
             return ENCODER_FAILED;
         }
-        encoder->mapping = mapping;
         bytes = slice_of(mapping, encoder->flushed_size);
     }
     *entry = (struct rdb_entry){

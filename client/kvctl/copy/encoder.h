@@ -11,16 +11,15 @@
  * encoder_append() or encoder_entry(). */
 struct encoder {
     struct dataset *dataset;
-    uint16_t version; /* The RDB version that the reader understands. */
-    FILE *file;       /* Borrowed, unless the encoder has created a temporary one. */
-    bool owns_file;
-    int error; /* The errno of the first failed write, or 0. */
+    uint16_t version;             /* The RDB version that the reader understands. */
+    FILE *file;                   /* Borrowed. */
+    struct temporary_file *spill; /* Holds a large entry, if there is no file. */
+    int error;                    /* The errno of the first failed write, or 0. */
     /* The last key is a stream with a string whose listpack encoding differs between Redis releases. */
     bool is_ambiguous;
     bool is_extended; /* It is a stream for which stream_state_is_extended() holds. */
     uint64_t flushed_size, checksum; /* Of the bytes in the file. */
     struct buf out, pack;
-    void *mapping;
 };
 
 enum encoder_result {
