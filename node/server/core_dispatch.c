@@ -113,20 +113,23 @@ static NOINLINE void note_worker(struct core *core, struct session *session,
         workers_add(&core->relay->workers, session);
 }
 
-/* False while INFO waits for the leader: for this node's role, or for a maxmemory that another node has just set. */
-static bool may_report(struct core *core, struct session *session)
+/* False while INFO waits for the leader: for this node's role, or for what the client may have just changed through
+ * another node. Monitoring requests all sections, and usually does not wait. */
+static bool may_report(struct core *core, struct session *session, const struct call *call)
 {
     if (role_needs_probe(core, session)) {
         role_probe(core, session);
         return false;
     }
-    return core->now_ms >= core->options->catch_up_until_ms || barrier_login(core, session);
+    const bool counts_keys = call->count == 2 && slice_equal_fold(call->args[1], "keyspace");
+    if (!counts_keys && core->now_ms >= core->options->catch_up_until_ms) return true;
+    return session->kind != SESSION_CLIENT || barrier_login(core, session);
 }
 
 static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
                                            const struct call *call)
 {
-    if (traits_has(call->command, TRAIT_REPORTS_ROLE) && !may_report(shard->core, session))
+    if (traits_has(call->command, TRAIT_REPORTS_ROLE) && !may_report(shard->core, session, call))
         return CORE_LATER;
     struct eval eval = eval_begin(shard, session, call->command, call->args, call->count);
     call->command->function(&eval);

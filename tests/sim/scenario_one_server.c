@@ -72,6 +72,17 @@ TEST(one_server, an_option_in_a_transaction_is_replicated)
     scenario_end(sim);
 }
 
+TEST(one_server, info_reports_what_was_just_changed_through_another_node)
+{
+    struct sim *sim = begin(1, 8);
+    const uint32_t leader = sim_leader(sim);
+    EXPECT_TEXT(ask(sim, leader, "SET k 1"), OK_TEXT);
+    EXPECT_TRUE(strstr(ask(sim, (leader + 1) % 3, "INFO keyspace"), "db0:keys=1,") != NULL);
+    EXPECT_TEXT(ask(sim, leader, "CONFIG SET maxmemory 7g"), OK_TEXT);
+    EXPECT_TRUE(strstr(ask(sim, (leader + 1) % 3, "INFO memory"), "maxmemory:7000000000") != NULL);
+    scenario_end(sim);
+}
+
 TEST(one_server, a_pause_follows_client_scope_and_ends_through_any_node)
 {
     struct sim *sim = begin(1, 4);

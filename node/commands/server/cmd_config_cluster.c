@@ -17,6 +17,7 @@
 #include "node/transactions/multi/txn.h"
 
 #define TOO_OLD_TEXT "hnsw requires that all members run release 0.5 or later: see kvctl status"
+#define START_TIMEOUT_MS 2000u
 #define STORE_TIMEOUT_MS 5000u
 
 bool cmd_config_reject(struct eval *eval, struct slice name, const char *why)
@@ -43,7 +44,7 @@ bool cmd_config_catch_up(struct eval *eval)
     struct core *core = eval->core;
     if (fanout_may_wait(eval)) {
         /* After a start, only a leader can tell how much of the log is committed. */
-        const bool is_starting = core->now_ms < core->started_ms + core->config->park_ms &&
+        const bool is_starting = core->now_ms < core->started_ms + START_TIMEOUT_MS &&
                                  !leader_in_reach(core);
         eval->is_later = is_starting || !barrier_login(core, eval->session);
     }
