@@ -229,6 +229,14 @@ class Data(Case):
         self.assert_rejected("--data ./data")
         self.assertEqual(self.start("--data", "data").call("GET", "a"), b"1")
 
+    def test_it_is_never_a_member_of_a_cluster(self):
+        self.assertRaisesRegex(ReplyError, "no peer port", self.start().call, "KV.MEMBER", "ADD", "b", f"127.0.0.1:{free_port()}")
+        with Cluster(2, **harness.SMALL) as cluster:
+            node = cluster.nodes[0]
+            node.kill()
+            self.assert_rejected("member of a cluster", "--data", node.data)
+            node.start().wait_serving()
+
 
 class Kvnode(Case):
     def test_unix_socket_beside_tls_and_the_stored_name(self):

@@ -8,14 +8,15 @@
 
 #define ARGUMENTS_MAX 32
 
-static struct config config;
+static struct config defaults, config;
 
 /* Continues after errors, so that one bad line hides no other. */
 static void load(struct slice text)
 {
     char message[CONFIG_MESSAGE_SIZE];
     struct redis_conf conf;
-    config_defaults(&config, "fuzz");
+    if (defaults.name[0] == 0) config_defaults(&defaults, "fuzz");
+    config = defaults;
     redis_conf_init(&conf, &config);
     for (struct slice line; input_line(&text, &line);) {
         message[0] = 0;

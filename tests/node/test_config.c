@@ -99,6 +99,7 @@ TEST(config, every_option_reads_back_what_it_was_set_to)
 {
     struct config config = defaults();
     uint32_t count = 0;
+    EXPECT_EQ(config_set(&config, "name", "given", message), OK);
     for (; config_option(count) != NULL; count++) {
         const struct config_option *option = config_option(count);
         struct buf text = {0};

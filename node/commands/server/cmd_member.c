@@ -385,6 +385,11 @@ static void add(struct request *request)
 {
     struct eval *eval = request->eval;
     struct config_member member;
+    if (request->core->config->is_redis_server) {
+        eval_error(eval, "ERR redis-server mode has no peer port: to add members, start kvnode "
+                         "under its own name on this data directory");
+        return;
+    }
     if (!read_options(request, 4, true)) return;
     if (!read_member(eval, eval->args[2], eval->args[3], &member)) return;
     const struct conf_change *before = find_non_member(request, slice_text(member.name));

@@ -12,6 +12,8 @@
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_redis_conf.h"
 #include "node/server/host/host_signal.h"
+#include "node/server/util/context.h"
+#include "raft/peer.h"
 #include "storage/base/check.h"
 
 static const char usage[] =
@@ -132,6 +134,11 @@ static void report_options(const struct host_redis *redis, struct core *core)
 
 enum err host_redis_start(struct host_redis *redis, struct core *core, char *message)
 {
+    if (peers_others(core->peers) > 0) {
+        return err_say(
+            ERR_INVALID, message,
+            "data: it belongs to a member of a cluster: start kvnode under its own name");
+    }
     if (redis->conf.appendonly && host_redis_data_save(&redis->data, message) != OK) return ERR_IO;
     redis->data.is_unused = false;
     core_reset_options(core, &redis->budget);
