@@ -198,6 +198,12 @@ static bool has_keys(const struct mixed *mixed, const struct mixed_user *user,
     if (part->check == CHECK_FLUSH) return user->writable == EVERY_KEY;
     if (mixed_form_is(part, "kv.range kv.backup kv.backupdone")) return user->readable == EVERY_KEY;
 
+    /* Only the pattern `*` matches the empty key. It is never the destination. */
+    if (mixed_form_is(part, "blpop del mget sunionstore") && has_option(part, "")) {
+        const char *all = needs_of(mixed, part);
+        if (names_with(user, all[strlen(all) - 1]) != EVERY_KEY) return false;
+    }
+
     for (struct reader args = reader_of(buf_slice(&part->args)); args.at != args.end;) {
         const uint32_t name = mixed_form_key(mixed, 0, reader_sized(&args));
         if (name == MIXED_KEYS) continue;

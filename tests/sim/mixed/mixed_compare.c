@@ -323,6 +323,20 @@ static bool is_right_unlock(const struct trial *trial, const struct resp_node *a
     return actual->kind == RESP_ERROR && mixed_has_text(actual->text, "WRONGTYPE");
 }
 
+static bool is_right_after_xadds(struct trial *trial, const struct resp_node *actual)
+{
+    const struct mixed_caller caller = {.database = trial->part->database};
+    const struct slice first[] = {slice_text("XADD"), trial->args[3],
+                                  slice_text("99999999999999-*"), slice_text("f"), slice_text("0")};
+    const struct resp_node *expected = mixed_reference_call(trial->mixed->reference, &caller, first,
+                                                            sizeof first / sizeof first[0]);
+    trial->args[2] = first[0];
+    if (expected->kind != RESP_ERROR)
+        expected = mixed_reference_call(trial->mixed->reference, &caller, trial->args + 2,
+                                        trial->part->arg_count - 2);
+    return is_same(trial, actual, expected);
+}
+
 static void set_timer(struct trial *trial, char *text, size_t size)
 {
     const struct mixed_part *part = trial->part;
@@ -368,6 +382,7 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
             trial->comparison->latest_ms != 0 ? trial->comparison->latest_ms : trial->end_ms,
             &trial->hidden);
     case CHECK_UNLOCK: return is_right_unlock(trial, actual);
+    case CHECK_XADDS: return is_right_after_xadds(trial, actual);
     case CHECK_TIME:
     case CHECK_SUCCEEDS: return actual->kind != RESP_ERROR;
     default:
