@@ -320,6 +320,7 @@ class Conversion(Case):
         cluster = self.cluster(encryption_key_file=None)
         old, new = cluster.nodes[0], cluster.joiner("node2")
         fill_secrets(old)
+        archiver = self.enterContext(Archive()).stream(cluster).wait_for()
         with Load(cluster.nodes, clients=3, pause=0.005) as load:
             new.start({OPTION: self.key_file})
             for words in ("add", new.name, f"{new.host}:{new.peer_port}", "--wait"), ("remove", old.name):
@@ -328,6 +329,7 @@ class Conversion(Case):
                 load.wait_ok(100)
             self.assertEqual(0, old.wait_exit())
             load.check([new])
+        archiver.wait_for("--plaintext")
         self.assertEqual(1500, len(new.call("KEYS", NAME + b"*")))
         self.assertEqual(set(), revealed(contents(new.directory)))
 
@@ -356,6 +358,20 @@ class Tools(Case):
         done = cluster.kvctl("dump", *files, "--" + OPTION, self.key_file)
         self.assertEqual(0, done.returncode, done.stderr)
         self.assertTrue(NAME.decode() in done.stdout and key_id(self.key) in done.stdout)
+
+    def test_the_shell_keeps_no_history_file(self):
+        for key_file in self.key_file, None:
+            cluster = self.cluster(encryption_key_file=key_file)
+            ours, theirs = os.openpty()
+            with open(ours, "r+b", buffering=0) as terminal, open(theirs, "rb") as device, subprocess.Popen(
+                    archiving.command(cluster, "shell"), stdin=device, stdout=device,
+                    env=harness.clean_environment({"HOME": str(self.folder), "TERM": "dumb"})) as shell:
+                terminal.write(b"set %s 1\nexit\n" % NAME)
+                try:
+                    self.assertEqual(0, shell.wait(PATIENCE))
+                finally:
+                    shell.kill()
+            self.assertEqual(set() if key_file else {(".kvctl_history", "name")}, revealed(contents(self.folder)))
 
     def test_a_forced_recovery_takes_the_replica_of_another_node(self):
         cluster = self.cluster(2, ShardedCluster, shards=1)
