@@ -26,16 +26,6 @@ const char *temporary_root(void)
     return root != NULL && root[0] != 0 ? root : "/tmp";
 }
 
-enum err temporary_file(const char *directory, int *file, char *message)
-{
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof path, "%s/kvctl-spool-XXXXXX", directory);
-    *file = mkostemp(path, O_CLOEXEC);
-    if (*file >= 0 && unlink(path) == 0) return OK;
-    return err_say(ERR_IO, message, "cannot create a temporary file in %s: %s", directory,
-                   strerror(errno));
-}
-
 /* Removes the directory @name and its files. Async-signal-safe, unlike readdir(). */
 static void remove_directory(int parent, const char *name)
 {

@@ -1,4 +1,4 @@
-/* temporary.h - private temporary files and directories that do not outlive the command. */
+/* temporary.h - private temporary directories that do not outlive the command. */
 #ifndef KV_KVCTL_BACKUP_TEMPORARY_H
 #define KV_KVCTL_BACKUP_TEMPORARY_H
 
@@ -14,8 +14,6 @@ struct temporary_store {
 
 /* $TMPDIR, or /tmp. */
 const char *temporary_root(void);
-/* Gives an unlinked @file in @directory. */
-enum err temporary_file(const char *directory, int *file, char *message);
 
 /* Creates a directory for a store under temporary_root(), and removes those of killed processes. The directory is also
  * removed by a terminating signal for which the caller has no handler. @store must not move. */
