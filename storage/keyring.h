@@ -31,10 +31,10 @@ struct data_key {
 
 /* All zeros is an empty keyring. */
 struct keyring {
+    uint64_t file_hash;              /* Of the file, when it is intact. */
     struct data_key *_Atomic newest; /* Encrypts new files. */
     _Atomic uint64_t master_id;      /* Of the key that opens the file. */
     _Atomic bool is_update_failing;  /* The host cannot read the key file, or cannot apply it. */
-    uint64_t file_hash;              /* Of the file, when it is intact. */
     struct prng *prng;               /* The simulator's. NULL: OpenSSL's random generator. */
 };
 
