@@ -275,6 +275,7 @@ STREAM_ACCESS = [
 ADD_ENTRY = "XADD k $n-$u body $v"
 STREAM = Dataset("stream", 100, load_stream, [
     *STREAM_ACCESS, write(ADD_ENTRY, after="XDEL k $n-$u"), write("XSETID k $n-$u"),
+    write("XCFGSET k IDMP-MAXSIZE 1 ; XCFGSET k IDMP-MAXSIZE 100"),
     *each(write, "XDEL k $n-$u | XDELEX k IDS 1 $n-$u", before=ADD_ENTRY),
     *each(write, f"XADD k MAXLEN $n $n-$u body $v | {ADD_ENTRY} ; XTRIM k MAXLEN $n"), *COLLECTION,
 ])
@@ -306,7 +307,7 @@ PRODUCERS = Dataset("idempotent-producers", 100, lambda n: [
     ["XADD", "k", "1-1", "body", 0], *(["XADD", "k", "IDMP", at, "first", "*", "body", at] for at in range(n)),
 ], [
     *each(write, "XADD k IDMP me $u * body $v | XADD k IDMPAUTO me * body $u | XADD k IDMP $r first * body $v"),
-    *each(write, "XIDMPRECORD k other $u 1-1 | XCFGSET k IDMP-MAXSIZE 100"),
+    write("XIDMPRECORD k other $u 1-1"),
 ])
 
 JSON = Dataset("json", 20, lambda n: [["JSON.SET", "k", "$", document(n)]], [

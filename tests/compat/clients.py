@@ -135,7 +135,7 @@ def prepare_laravel():
 PYTHON_ON_DEMAND = ("agent-frameworks", "llamaindex", "search-bench", "redis-py-5", "pytest-redis")
 ON_DEMAND = (*PYTHON_ON_DEMAND, "search-node", "om-spring")
 PREPARE = {"python": prepare_python, "node": prepare_node, "go": prepare_go, "java": prepare_java, "c": prepare_c,
-           **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "web", "glide")},
+           **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "faststream", "web", "glide")},
            **{name: partial(prepare_python_beside, name) for name in ("agents", *PYTHON_ON_DEMAND)},
            **{name: partial(prepare_node, name) for name in ("locks-node", "bull", "socketio", "search-node")},
            **{name: partial(prepare_go_beside, name) for name in ("locks-go", "limits-go")},

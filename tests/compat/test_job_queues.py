@@ -40,6 +40,9 @@ class JobQueues(Application):
     def test_rq(self):
         self.check("queues", [3], f"{PYTHON} with_rq.py", "environment/bin/rq worker --with-scheduler")
 
+    def test_faststream(self):
+        self.check("faststream", [0], f"{PYTHON} with_faststream.py")
+
     def test_arq(self):
         self.check("arq", [4], f"{PYTHON} with_arq.py", f"{PYTHON} -m arq with_arq.Settings")
 

@@ -320,7 +320,7 @@ TEST(core, too_long_keys_and_values_are_refused_and_the_connection_goes_on)
     EXPECT_TRUE(strncmp(reply, "-TOOBIG ", 8) == 0);
     EXPECT_TRUE(strstr(reply, "+PONG\r\n") != NULL);
     command.size = 0;
-    buf_text(&command, "*2\r\n$3\r\nGET\r\n$65537\r\n");
+    buf_text(&command, "*2\r\n$4\r\nINCR\r\n$65537\r\n");
     memset(buf_extend(&command, 65537), 'k', 65537);
     buf_text(&command, "\r\nPING\r\n");
     reply = fixture_ask(&f, 0, command.data, command.size);

@@ -120,6 +120,7 @@ TEST(rdb, streams_of_every_release_are_read_when_they_are_whole)
         "15" ENTRIES HEAD "01" GROUP,
         "1a" ENTRIES HEAD "01" GROUP "0a 0a 00 00 00",
         "1b" ENTRIES HEAD "01" GROUP "00 0a 0a 00 00 00",
+        "1a" ENTRIES HEAD "01" GROUP "0a 0a 01 0170 01 0169 0500 01 00",
     };
     struct fixture fixture;
     fixture_open(&fixture);
@@ -151,15 +152,15 @@ TEST(rdb, a_stream_that_contradicts_itself_is_refused)
         "15" ENTRIES HEAD "01 0167 0500 01" PENDING
         "02" OWNER(TIME TIME) "0164" TIME TIME "01" ID("05"), /* for two */
         "15" ENTRIES HEAD "01 0167 0500 01 00 02 0163" TIME TIME "00 0163" TIME TIME
-        "00", /* a consumer twice */
+        "00",                                                        /* a consumer twice */
+        "1b" ENTRIES HEAD "01" GROUP "01" ID("05") "0a 0a 00 00 00", /* owned and released */
+        "1a" ENTRIES HEAD "00 0a 00 00 00 00",                       /* no record per producer */
     };
     struct fixture fixture;
     fixture_open(&fixture);
     (void)fixture_say(&fixture, "SET k v");
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
         EXPECT_TEXT(restore(&fixture, 11, rows[i], 0), BAD);
-    assert_non_null(
-        strstr(restore(&fixture, 11, "1a" ENTRIES HEAD "00 0a 0a 01", 0), "idempotent"));
     EXPECT_TEXT(fixture_say(&fixture, "GET k"), "$1\r\nv\r\n");
     fixture_close(&fixture);
 }

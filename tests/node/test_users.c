@@ -355,13 +355,13 @@ TEST(users, keys_in_progress_goes_by_the_changed_user)
 TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
 {
     static const char *const taken[] = {"alldbs",
-                                        "+xnack",
+                                        "+arset",
                                         "-@array",
                                         "+commandlog|get",
                                         "-TS.ADD",
                                         "+@timeseries",
                                         "+cluster|slot-stats",
-                                        "\"(alldbs +xcfgset)\""};
+                                        "\"(alldbs +vadd)\""};
     static const char *const refused[] = {"db=",      "db=16",      "\"(db=1, +get)\"",
                                           "-flushal", "-@dangerus", "-config|sett",
                                           "-kv.lok",  "-.get"};
