@@ -300,3 +300,18 @@ TEST(cmd_config, every_combination_of_event_flags_is_replicated_exactly)
         EXPECT_EQ(events, config.notify_events);
     }
 }
+
+TEST(cmd_config, a_cluster_value_is_durable_when_it_is_acknowledged)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    const struct config configured = fixture.config;
+    fixture_put(&fixture, 0, "CONFIG SET timeout 70\r\n");
+    core_turn(fixture.core, fixture.now_ms, fixture.wall_ms);
+    for (int i = 0; i < 100 && fixture.clients[0].out.size == 0; i++) fixture_run(&fixture, 1);
+    EXPECT_TEXT(fixture_got(&fixture, 0), "+OK\r\n");
+    fixture.config = configured;
+    fixture_power_cut(&fixture);
+    EXPECT_TEXT(value_of(&fixture, "timeout"), "70");
+    fixture_close(&fixture);
+}
