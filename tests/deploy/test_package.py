@@ -100,10 +100,11 @@ class Packages(unittest.TestCase):
         )
 
     def test_libraft_is_built_in_and_credited(self):
-        for name in ("flashkv", "flashkv-client"):
-            self.assertNotIn("raft", run("dpkg-deb", "--field", self.package(name), "Depends"))
-            self.assertIn("raft (= 0.22.1", run("dpkg-deb", "--field", self.package(name), "Built-Using"))
-            self.assertIn("/copyright.libraft", run("dpkg-deb", "--contents", self.package(name)))
+        package = self.package("flashkv")
+        self.assertNotIn("raft", run("dpkg-deb", "--field", package, "Depends"))
+        self.assertIn("raft (= 0.22.1", run("dpkg-deb", "--field", package, "Built-Using"))
+        self.assertIn("/copyright.libraft", run("dpkg-deb", "--contents", package))
+        self.assertEqual([], re.findall(r" (?:raft|lua)_\w+", run("nm", f"{harness.BIN}/kvctl")), "flashkv-client credits neither")
 
     def test_the_link_named_redis_server_is_outside_the_path(self):
         root = self.root("flashkv")
