@@ -6,11 +6,12 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 
 import harness
 from certs import Certs
 from harness import Client, Cluster, Lost, ReplyError, Unsent, free_port, wait_until
-from redis_mode import READY, Case, UnixClient
+from redis_mode import READY, Case, Server, UnixClient
 
 NO_SAVE = ("--save", "")
 
@@ -85,6 +86,7 @@ class Access(Case):
             client.call("AUTH", "app", "secret")
             self.assertRaisesRegex(ReplyError, "NOPERM", client.call, "SHUTDOWN")
             client.call("AUTH", "'a secret'")
+            self.assertRaisesRegex(ReplyError, "restart the server", client.call, "CONFIG", "SET", "requirepass", "b")
             self.assertRaises(Lost, client.call, "SHUTDOWN", "now", "FORCE")
         server.wait_exit()
         self.assertRegex(server.log.read_text(), '(?i)shutdown.*"ok"')
@@ -176,6 +178,49 @@ class Data(Case):
         self.assertEqual(self.start(*key).call("GET", "a"), b"2")
         self.assertEqual(self.start(*key, port=first.port).call("GET", "a"), b"1")
 
+    def test_a_save_point_survives_a_kill_and_a_new_port(self):
+        first = self.start("--save", 1, 1, "--save", 900, 1)
+        first.call("SET", "a", 1)
+        wait_until("the save point has passed", lambda: list(self.dir.glob("flashkv-data/*/saved")))
+        first.kill()
+        second = self.start()
+        self.assertEqual(second.call("GET", "a"), b"1")
+        second.stop()
+        self.assertIn(f"@{second.port} was saved later", self.start(port=first.port).log.read_text())
+
+    def test_sockets_in_temporary_directories_leave_no_copies(self):
+        def increment(folder, *flags, stop=Server.stop):
+            server = self.start("--unixsocket", f"{folder}/s", *flags, port=0)
+            with UnixClient(f"{folder}/s") as client:
+                value = client.call("INCR", "a")
+            stop(server)
+            return value
+
+        self.assertEqual(increment(self.top), 1)
+        for value, flags, stop in ((2, (), Server.stop), (3, NO_SAVE, Server.stop), (3, (), Server.kill), (4, (), Server.stop)):
+            with tempfile.TemporaryDirectory(dir=self.top) as folder:
+                self.assertEqual(increment(folder, *flags, stop=stop), value)
+            self.assert_rejected("cannot listen", "--unixsocket", "missing/s", port=0)
+            self.assertEqual(len(os.listdir(self.dir / "flashkv-data")), 2)
+        self.assertEqual(increment(self.top), 2)
+
+    def test_a_wrong_key_changes_nothing(self):
+        def contents():
+            return {path: path.is_file() and hash(path.read_bytes()) for path in self.dir.rglob("*")}
+
+        for name in ("right", "wrong"):
+            (self.top / name).write_text(os.urandom(32).hex())
+            (self.top / name).chmod(0o600)
+        server = self.start("--encryption-key-file", self.top / "right")
+        server.stop()
+        with tempfile.TemporaryDirectory(dir=self.top) as folder:
+            self.start("--encryption-key-file", self.top / "right", "--unixsocket", f"{folder}/s", port=0).stop()
+        before = contents()
+        for port in (server.port, None, 0):
+            for flags in ((), NO_SAVE):
+                self.assert_rejected("key", "--encryption-key-file", self.top / "wrong", "--unixsocket", "s", *flags, port=port)
+                self.assertEqual(contents(), before)
+
     def test_without_persistence_nothing_remains(self):
         killed = self.start(*NO_SAVE)
         killed.call("SET", "a", 1)
@@ -190,12 +235,12 @@ class Data(Case):
         server = self.start(*NO_SAVE)
         server.call("SET", "a", 1)
         server.shutdown("SAVE")
-        for save, value in (("PING", 2), ("SAVE", 2), ("BGSAVE", 3), ("FLUSHALL", 4)):
+        for save, value in (("PING", 2), ("SAVE", 2), ("BGSAVE", 3), ("BGREWRITEAOF", 4), ("FLUSHALL", 5)):
             server = self.start(*NO_SAVE, port=server.port)
             self.assertEqual(server.call("INCR", "a"), value)
             server.call(save)
             server.kill()
-        self.assertEqual(self.start(port=server.port).call("GET", "a"), b"3")
+        self.assertEqual(self.start(port=server.port).call("GET", "a"), b"4")
 
     def test_persistence_is_never_promised_for_temporary_data(self):
         server = self.start(*NO_SAVE)

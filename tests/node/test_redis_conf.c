@@ -83,6 +83,18 @@ TEST(redis_conf, units_are_those_of_redis)
     expect_error("unixsocketperm 778", "octal");
 }
 
+TEST(redis_conf, capacities_are_lowered_but_databases_are_not)
+{
+    EXPECT_EQ(load("slowlog-max-len 100000\nio-threads 32"), OK);
+    EXPECT_EQ(config.slowlog_max, 10000);
+    EXPECT_TRUE(slice_equal_fold(buf_slice(&conf.ignored), " slowlog-max-len (above 10000)"));
+    EXPECT_EQ(load("maxclients 2000000\nio-threads 64"), OK);
+    EXPECT_EQ(config.max_connections, 1000000);
+    EXPECT_EQ(config.io_threads, 32);
+    expect_error("maxclients -1", "maxclients");
+    expect_error("databases 32", "1 to 16");
+}
+
 TEST(redis_conf, errors_name_the_cause_but_no_password)
 {
     expect_error("requirepass=secret", "space");

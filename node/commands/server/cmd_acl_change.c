@@ -21,6 +21,12 @@ static bool may_change(struct eval *eval, struct slice name)
 {
     const struct user *user = users_find(eval->core->users, name);
     if (user == NULL || !user->is_configured) return true;
+    if (eval->core->config->is_redis_server) {
+        return eval_errorf(eval,
+                           "ERR the user '%.64s' comes from requirepass, user or aclfile: change "
+                           "it there, and restart the server",
+                           user->name);
+    }
     return eval_errorf(eval,
                        "ERR the user '%.64s' comes from the option requirepass or aclfile: change "
                        "it there, on each node, and send SIGHUP",

@@ -44,6 +44,7 @@ void cmd_lastsave(struct eval *eval)
 
 void cmd_bgrewriteaof(struct eval *eval)
 {
+    if (!save(eval)) return;
     store_compact(eval->shard->store);
     resp_put_simple(eval->out, "Background append only file rewriting started");
 }

@@ -1,9 +1,11 @@
 #include "node/server/config/redis_conf.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "node/resp/resp.h"
+#include "node/server/config/config_inner.h"
 #include "node/server/config/redis_directives.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -12,6 +14,7 @@
 #define WORDS_MAX 4096u
 #define BIND_COUNT_MAX 16u
 #define TIMEOUT_MAX_S 86400
+#define SAVE_AFTER_MAX_S 60u /* The shortest of Redis' default save points. */
 #define REFERENCE "docs/reference/redis-server.md"
 
 /* One directive with its arguments. */
@@ -110,7 +113,7 @@ static enum err set_option(struct config *config, const struct line *line)
 {
     char reason[CONFIG_MESSAGE_SIZE];
     const char *option = line->directive->option;
-    if (option == NULL)
+    if (option == NULL || strcmp(option, line->name) == 0)
         return config_set_verbatim(config, slice_text(line->name), line->args[0], line->message);
     if (config_set_verbatim(config, slice_text(option), line->args[0], reason) == OK) return OK;
     return err_say(ERR_INVALID, line->message, "%s: %s", line->name, reason);
@@ -193,8 +196,11 @@ static enum err set_save(struct redis_conf *conf, const struct line *line)
         int64_t number = 0;
         if (line->count % 2 != 0 || !parse_count(line->args[i], INT64_MAX, &number))
             return expected(line, "pairs of seconds and changes, or \"\"");
+        if (conf->save_after_s == 0) conf->save_after_s = SAVE_AFTER_MAX_S;
+        if (i % 2 == 0 && (uint64_t)number < conf->save_after_s)
+            conf->save_after_s = number > 0 ? (uint64_t)number : 1;
     }
-    conf->has_save_points = line->count > 0;
+    if (line->count == 0) conf->save_after_s = 0;
     return OK;
 }
 
@@ -262,6 +268,19 @@ static enum err set_bulk_size(struct redis_conf *conf, const struct line *line)
     return conf->bulk_size_max >= MIB ? OK : expected(line, "at least 1mb");
 }
 
+static enum err set_capacity(struct redis_conf *conf, const struct line *line)
+{
+    char text[NAME_SIZE];
+    const struct row *row = &config_rows[config_find(slice_text(line->directive->option))];
+    int64_t number = 0;
+    if (!parse_count(line->args[0], INT64_MAX, &number) || (uint64_t)number <= row->max)
+        return set_option(conf->config, line);
+    (void)snprintf(text, sizeof text, "%.34s (above %" PRIu64 ")", line->name, row->max);
+    note_ignored(conf, text);
+    (void)snprintf(text, sizeof text, "%" PRIu64, row->max);
+    return config_set(conf->config, row->option.name, text, line->message);
+}
+
 static enum err check_tls_protocols(struct redis_conf *conf, const struct line *line)
 {
     if (line->count == 0 || (has_word(line, "tlsv1.2") && has_word(line, "tlsv1.3")))
@@ -292,6 +311,7 @@ static enum err apply(struct redis_conf *conf, const struct line *line)
     const size_t size = line->directive->size;
     switch (line->directive->kind) {
     case DIRECTIVE_OPTION: return set_option(conf->config, line);
+    case DIRECTIVE_CAPACITY: return set_capacity(conf, line);
     case DIRECTIVE_TIMEOUT: return set_timeout(conf->config, line);
     case DIRECTIVE_BULK_SIZE: return set_bulk_size(conf, line);
     case DIRECTIVE_PROTECTED_MODE: return set_protected_mode(conf->config, line);
@@ -400,7 +420,7 @@ void redis_conf_init(struct redis_conf *conf, struct config *config)
                                 .appenddirname = "appendonlydir",
                                 .maxmemory_policy = "noeviction",
                                 .port = 6379,
-                                .has_save_points = true};
+                                .save_after_s = SAVE_AFTER_MAX_S};
     config->is_redis_server = true;
     config->data[0] = 0;
     config->client = config->peer = config->http = (struct config_address){0};
@@ -478,6 +498,6 @@ enum err redis_conf_finish(struct redis_conf *conf, char *message)
 
 bool redis_conf_is_temporary(const struct redis_conf *conf)
 {
-    return !conf->appendonly && !conf->has_save_points && !conf->saves_on_sigint &&
+    return !conf->appendonly && conf->save_after_s == 0 && !conf->saves_on_sigint &&
            !conf->saves_on_sigterm;
 }

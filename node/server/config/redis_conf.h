@@ -21,9 +21,10 @@ struct redis_conf {
     char maxmemory_policy[32];
     uint64_t maxmemory;
     uint64_t bulk_size_max;  /* 0: not given. */
+    uint64_t save_after_s;   /* The earliest save point; 0: none. */
     uint16_t port, tls_port; /* 0: off. */
     bool daemonize, is_supervised;
-    bool appendonly, has_save_points, saves_on_sigint, saves_on_sigterm;
+    bool appendonly, saves_on_sigint, saves_on_sigterm;
     bool ignore_redis_files;
     bool has_default_password; /* A `user` directive protects the user default. */
     struct buf users;          /* The `user` directives, in the format of aclfile. */

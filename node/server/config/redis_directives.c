@@ -13,14 +13,16 @@
 static const struct redis_directive directives[] = {
     /* Translated. */
     {DIRECTIVE_OPTION,
-     .names = "aclfile databases io-threads latency-monitor-threshold notify-keyspace-events "
-              "requirepass slowlog-log-slower-than slowlog-max-len stream-node-max-entries "
+     .names = "aclfile databases latency-monitor-threshold notify-keyspace-events "
+              "requirepass slowlog-log-slower-than stream-node-max-entries "
               "tls-auth-clients tls-ca-cert-file tls-cert-file tls-key-file "
               "tracking-table-max-keys unixsocket unixsocketperm search-timeout"},
-    {DIRECTIVE_OPTION, .names = "maxclients", .option = "max-connections"},
+    {DIRECTIVE_CAPACITY, .names = "io-threads", .option = "io-threads"},
+    {DIRECTIVE_CAPACITY, .names = "maxclients", .option = "max-connections"},
     {DIRECTIVE_OPTION, .names = "commandlog-execution-slower-than",
      .option = "slowlog-log-slower-than"},
-    {DIRECTIVE_OPTION, .names = "commandlog-slow-execution-max-len", .option = "slowlog-max-len"},
+    {DIRECTIVE_CAPACITY, .names = "slowlog-max-len commandlog-slow-execution-max-len",
+     .option = "slowlog-max-len"},
     {DIRECTIVE_TIMEOUT, .names = "timeout"},
     {DIRECTIVE_BULK_SIZE, .names = "proto-max-bulk-len"},
     {DIRECTIVE_PROTECTED_MODE, .names = "protected-mode"},

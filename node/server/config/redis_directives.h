@@ -12,6 +12,7 @@
 enum redis_directive_kind {
     /* Translated to one of FlashKV's options. */
     DIRECTIVE_OPTION,
+    DIRECTIVE_CAPACITY, /* Lowered to the maximum of `option`, which must be set. */
     DIRECTIVE_TIMEOUT,
     DIRECTIVE_BULK_SIZE,
     DIRECTIVE_PROTECTED_MODE,

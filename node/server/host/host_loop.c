@@ -125,6 +125,7 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
     if (host->is_stopping && core_drained(first->core)) host_shards_stop(&host->shards);
     host_http_turn(&host->http);
     if (!host->is_ready_logged) say_ready(host);
+    if (host->options->redis != NULL) host_redis_turn(host->options->redis, now_ms);
 }
 
 static void net_shard_start(void *context, const struct net_shard *shard)

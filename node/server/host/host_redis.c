@@ -157,12 +157,25 @@ void host_redis_ready(struct host_redis *redis)
     host_daemon_ready(&redis->daemon);
 }
 
-void host_redis_stop(struct host_redis *redis)
+static void save_or_warn(const struct host_redis *redis)
 {
     char message[ERR_MESSAGE_SIZE];
-    const bool saves = !redis->data.is_temporary && !redis->is_nosave;
-    if (saves && host_redis_data_save(&redis->data, message) != OK)
-        host_log_line(2, "redis_data", message);
+    if (host_redis_data_save(&redis->data, message) != OK) host_log_line(2, "redis_data", message);
+}
+
+/* One save is enough, because it includes later writes. */
+void host_redis_turn(struct host_redis *redis, uint64_t now_ms)
+{
+    if (redis->conf.save_after_s == 0 || redis->is_past_save_point) return;
+    if (redis->first_turn_ms == 0) redis->first_turn_ms = now_ms;
+    if ((now_ms - redis->first_turn_ms) / 1000 < redis->conf.save_after_s) return;
+    redis->is_past_save_point = true;
+    save_or_warn(redis);
+}
+
+void host_redis_stop(struct host_redis *redis)
+{
+    if (!redis->data.is_temporary && !redis->is_nosave) save_or_warn(redis);
     host_redis_data_close(&redis->data);
     host_daemon_stop(&redis->daemon);
 }

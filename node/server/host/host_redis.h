@@ -14,6 +14,8 @@ struct host_redis {
     struct budget budget;
     struct host_daemon daemon;
     struct host_redis_data data;
+    uint64_t first_turn_ms;
+    bool is_past_save_point;
     bool is_nosave; /* A client has sent SHUTDOWN NOSAVE. */
 };
 
@@ -24,6 +26,7 @@ int host_redis_run(int argc, char **argv);
 /* The core has started, and serves no client yet. Errors have a @message. */
 enum err host_redis_start(struct host_redis *redis, struct core *core, char *message);
 void host_redis_ready(struct host_redis *redis);
+void host_redis_turn(struct host_redis *redis, uint64_t now_ms);
 /* After a clean stop. */
 void host_redis_stop(struct host_redis *redis);
 /* After a failed start, instead. */

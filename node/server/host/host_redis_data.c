@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -11,6 +12,7 @@
 #include <unistd.h>
 
 #include "node/replication/bootstrap/identity.h"
+#include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_tree.h"
@@ -21,6 +23,7 @@
 #define TEMPORARY "temporary"
 #define KEEP "keep"
 #define SAVED "saved"
+#define SOCKET "socket"
 /* The previous server may still be stopping. */
 #define LOCK_TRIES 150u
 #define LOCK_PAUSE_US 20000u
@@ -109,13 +112,19 @@ static bool clean_up(const char *instance)
     return ok;
 }
 
-static void note_other(struct others *others, const char *instance, bool is_stopped)
+/* 0: never. */
+static int64_t saved_ns_of(const char *instance)
 {
     struct stat saved;
+    if (stat(path_of(instance, SAVED).text, &saved) != 0) return 0;
+    return saved.st_mtim.tv_sec * 1000000000 + saved.st_mtim.tv_nsec;
+}
+
+static void note_other(struct others *others, const char *instance, bool is_stopped)
+{
     (void)snprintf(others->any, sizeof others->any, "%s", instance);
-    if (stat(path_of(instance, SAVED).text, &saved) != 0) return;
-    const int64_t saved_ns = saved.st_mtim.tv_sec * 1000000000 + saved.st_mtim.tv_nsec;
-    if (saved_ns < others->saved_ns) return;
+    const int64_t saved_ns = saved_ns_of(instance);
+    if (saved_ns == 0 || saved_ns < others->saved_ns) return;
     others->saved_ns = saved_ns;
     (void)snprintf(others->newest, sizeof others->newest, "%s", is_stopped ? instance : "");
 }
@@ -136,6 +145,51 @@ static bool scan(const struct host_redis_data *data, const char *dbfilename, str
     }
     (void)closedir(root);
     return true;
+}
+
+/* ---- sockets in temporary directories ------------------------------------------------------------------- */
+
+/* If this fails, the next server copies the data instead of moving it. */
+static void record_socket(const struct host_redis_data *data)
+{
+    FILE *file = fopen(path_of(data->instance, SOCKET).text, "we");
+    if (file == NULL) return;
+    (void)fputs(data->socket, file);
+    (void)fclose(file);
+}
+
+static bool is_abandoned(const char *instance)
+{
+    struct path socket = {0};
+    FILE *file = fopen(path_of(instance, SOCKET).text, "re");
+    if (file == NULL) return false;
+    const size_t size = fread(socket.text, 1, sizeof socket.text - 1, file);
+    (void)fclose(file);
+    return size > 0 && access(dirname(socket.text), F_OK) != 0 && errno == ENOENT;
+}
+
+/* A start with the wrong encryption key must change nothing. */
+static bool can_open(const char *instance, const struct config *config)
+{
+    struct identity identity;
+    return host_disk_peek_identity(path_of(instance, DATA).text, config->encryption_key_file,
+                                   &identity);
+}
+
+/* Saves first, so that after a crash or a failed start, the next server finds the data in either place. */
+static enum err take_over(const struct host_redis_data *data, const char *source, char *message)
+{
+    host_log_printf(1, "redis_data", "taking over %s/" DATA ": the directory of its socket is gone",
+                    source);
+    if (host_redis_data_save(data, message) != OK) return ERR_IO;
+    if (rename(path_of(source, DATA).text, path_of(data->instance, DATA).text) != 0 ||
+        !host_tree_sync(data->instance) || !host_tree_sync(source))
+        return explain(source, message);
+    /* Without data/, what remains has no effect. */
+    (void)unlink(path_of(source, SAVED).text);
+    (void)unlink(path_of(source, SOCKET).text);
+    (void)rmdir(source);
+    return OK;
 }
 
 /* ---- data that this server does not load ---------------------------------------------------------------- */
@@ -201,6 +255,7 @@ static void choose_paths(struct host_redis_data *data, const struct redis_conf *
     const unsigned port = config->client.port != 0 ? config->client.port : config->tls_client.port;
     (void)snprintf(endpoint, sizeof endpoint, "%u", port);
     if (port == 0) {
+        if (!data->is_temporary) data->socket = config->unix_socket;
         (void)snprintf(endpoint, sizeof endpoint, "unix-%016" PRIx64,
                        hash64(config->unix_socket, strlen(config->unix_socket)));
     }
@@ -220,7 +275,13 @@ static enum err prepare(struct host_redis_data *data, const struct redis_conf *c
     const char *source = has_own ? instance : others.newest;
     enum err err = check_redis_files(conf, source[0] == 0, message);
     if (err == OK && source[0] == 0 && !data->is_temporary) err = check_node_data(message);
+    if (has_own && others.newest[0] != 0 && others.saved_ns > saved_ns_of(instance))
+        host_log_printf(2, "redis_data", "using this port's own data, although %s was saved later",
+                        others.newest);
     if (err != OK || (has_own && !data->is_temporary)) return err;
+    if (data->socket != NULL && source[0] != 0 && is_abandoned(source) &&
+        can_open(source, conf->config))
+        return take_over(data, source, message);
 
     data->is_unused = !has_own;
     if (source[0] == 0) {
@@ -297,6 +358,7 @@ enum err host_redis_data_save(const struct host_redis_data *data, char *message)
     if (data->is_outside) return err_say(ERR_READ_ONLY, message, "dir is not writable");
     const bool ok = (!data->is_temporary || touch(data->instance, KEEP)) &&
                     touch(data->instance, SAVED);
+    if (ok && data->socket != NULL) record_socket(data);
     return ok ? OK : explain(data->instance, message);
 }
 

@@ -8,10 +8,14 @@
  *         temporary/   that of a server without persistence, or a copy in progress
  *         keep         temporary/ is complete, and is to replace data/
  *         saved        its modification time is when Redis would last have written its files
+ *         socket       the path of the Unix socket, if the server is persistent and has no port
  *
  * A server without data/ of its own, or without persistence, starts from a copy, so it never changes what another one
  * has kept. temporary/ is deleted when its server stops, or after a crash by the next server in that `dir`. Instance
- * directories are only created, locked and removed under a lock on flashkv-data/. */
+ * directories are only created, locked and removed under a lock on flashkv-data/.
+ *
+ * Some programs put the socket in a new temporary directory at each start. Once that directory is gone, the next such
+ * server moves data/, because a copy for each start would fill the disk. */
 #ifndef KV_SERVER_HOST_HOST_REDIS_DATA_H
 #define KV_SERVER_HOST_HOST_REDIS_DATA_H
 
@@ -23,6 +27,7 @@
 struct host_redis_data {
     char root[HOST_REDIS_DATA_ROOT_SIZE];
     char instance[HOST_REDIS_DATA_INSTANCE_SIZE];
+    const char *socket; /* For the file of that name; NULL: none. */
     int lock;
     bool is_open; /* False if the option `data` names the directory. */
     bool is_temporary;
