@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from plan import Kind, Step
@@ -32,6 +32,7 @@ PARTS = {
     "cluster.upgrades": "real processes: clusters and files of earlier releases",
     "cluster.features": "real processes: all other programs of tests/cluster/",
     "power": "power loss under the store and real nodes, on ext4 and xfs",
+    "soak": "all features under faults for 12 minutes: nothing is lost, and resources level off",
     "compat.redis": "replies compared with several releases of Redis",
     "compat.clients": "third-party clients and libraries, during failovers",
     "compat.queues": "job queues, with backlogs and outages",
@@ -70,7 +71,7 @@ PROGRAM_KINDS = {
                "|deploy-(containers|helm|monitoring|package|projects)"
                "|cluster-(catchup|compaction|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
-    Kind.ALONE: "cluster-(turns|load)",
+    Kind.ALONE: "cluster-(turns|load)|soak",
 }
 # These compile, so they yield the CPU to the other tests' nodes.
 NICE = "deploy-(package|projects)"
@@ -158,6 +159,9 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
             part = next(part for part, pattern in PROGRAM_PARTS.items() if re.fullmatch(pattern, name))
             builds = f"release {options.preset}" if directory == "deploy" else options.preset
             yield part, program(name, path, builds, folder, options)
+
+    soak = program("soak", Path("tests/soak/test_soak.py"), options.preset, folder, options)
+    yield "soak", replace(soak, limit_seconds=2 * soak.limit_seconds)
 
     # The tests that compare with Debian's Redis, and therefore download nothing.
     yield "compat.redis", program("compat-debian_redis", Path("tests/compat/test_like_redis.py"), options.preset, folder,
