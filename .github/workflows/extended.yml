@@ -18,10 +18,11 @@ jobs:
       matrix:
         # tests/runner/test_runner.py compares this list with the parts that exist.
         part: [format, tidy, lint, analyzer, build, unit, sim, seeds, mutants.core, mutants.shards,
-               sanitize.unit, sanitize.cluster, sanitize.search, tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
+               sanitize.unit, sanitize.cluster, sanitize.search, sanitize.server,
+               tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
                cluster.operations, cluster.upgrades, cluster.features, power, soak,
                compat.redis, compat.clients, compat.queues,
-               compat.agents, deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,
+               compat.agents, deploy.local, deploy.packages, deploy.tarball, kubernetes.upgrades, kubernetes.disasters,
                jepsen, jepsen-unit, bench-smoke]
     uses: ./.github/workflows/tests.yml
     with:

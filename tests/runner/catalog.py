@@ -22,6 +22,7 @@ PARTS = {
     "sanitize.unit": "unit tests, scenarios and the fuzz corpora under ASan and UBSan",
     "sanitize.cluster": "real processes under ASan and UBSan, above all kvctl's backup and export code",
     "sanitize.search": "searches and the import of indexes under ASan and UBSan",
+    "sanitize.server": "encryption, redis-server mode, CLIENT across nodes and streams under ASan and UBSan",
     "tsan": "libkvclient and sharded clusters under ThreadSanitizer",
     "arm64": "an arm64 build under QEMU: unit tests, the simulator, real processes",
     "fuzz": "each libFuzzer target, starting from its corpus",
@@ -39,6 +40,7 @@ PARTS = {
     "compat.agents": "frameworks for AI agents, and search libraries",
     "deploy.local": "deploy/up, the tutorial, documented defaults, CMake projects, alerts",
     "deploy.packages": "Debian packages, containers, the Helm chart",
+    "deploy.tarball": "the tarballs for x86-64 and arm64, in an empty root",
     "kubernetes.upgrades": "the Helm chart on a real Kubernetes: life cycle and upgrades",
     "kubernetes.disasters": "the Helm chart on a real Kubernetes: lost volumes, recovery, restore",
     "jepsen": "consistency of a real cluster under faults",
@@ -60,6 +62,7 @@ PROGRAM_PARTS = {
     "compat.agents": "compat-(agents|agent_frameworks|search_libraries|examples)",
     "compat.clients": "compat-.*",
     "deploy.packages": "deploy-(package|containers|helm)",
+    "deploy.tarball": "deploy-tarball",
     "deploy.local": "deploy-.*",
     "client": "client-.*",
     "power": "power-.*",
@@ -68,18 +71,19 @@ PROGRAM_PARTS = {
 # Programs that are not of the kind BESIDE.
 PROGRAM_KINDS = {
     Kind.BUSY: "power-.*|tsan-.*|arm64-.*|compat-(bad_day|clients|job_queues|like_redis|redis_py|split_applications)"
-               "|deploy-(containers|helm|monitoring|package|projects)"
+               "|deploy-(containers|helm|monitoring|package|projects|tarball)"
                "|cluster-(catchup|compaction|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
     Kind.ALONE: "cluster-(turns|load)|soak",
 }
 # These compile, so they yield the CPU to the other tests' nodes.
-NICE = "deploy-(package|projects)"
+NICE = "deploy-(package|projects|tarball)"
 # The earlier releases that a program runs. tests/steps.sh has their commits.
 RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4",
             "archive": "release-0.2 release-0.3", "archive_s3": "release-0.3", "shard_backup": "release-0.2",
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
-            "plans": "release-0.4", "import_search": "release-0.4"}
+            "plans": "release-0.4", "import_search": "release-0.4", "encryption": "release-0.4",
+            "stream_retries": "release-0.4"}
 
 # The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
 # tests with real processes, and shards have their own threads only there.
@@ -87,9 +91,10 @@ UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
               "|undo|undo_conflicts|undo_history|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
 SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search"
+SERVER_UNDER_ASAN = "encryption|redis_server|one_server|stream_retries|stream_copy|import_file"
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
               "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics"
-              "|search_cursors")
+              "|search_cursors|encryption|one_server")
 UNDER_QEMU = "golden|json|search|scripts|cross_shard|transactions"
 
 # The gate's seeds. Only a range of 50 seeds or more checks that every kind of fault has occurred.
@@ -169,6 +174,7 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
 
     for part, pattern, name, folder in (("sanitize.cluster", UNDER_ASAN, "asan", "build/asan/bin"),
                                         ("sanitize.search", SEARCH_UNDER_ASAN, "asan", "build/asan/bin"),
+                                        ("sanitize.server", SERVER_UNDER_ASAN, "asan", "build/asan/bin"),
                                         ("tsan", UNDER_TSAN, tsan_build(options), "build/tsan/bin"),
                                         ("arm64", UNDER_QEMU, "arm64", "build/arm64/emulated")):
         for path in sorted(Path("tests/cluster").glob("test_*.py")):
@@ -293,6 +299,7 @@ def benchmarks() -> Iterator[tuple[str, Step]]:
         "compaction": "compaction --quick",
         "collections": "collections --quick",
         "undo": "undo --keys 20000 --rounds 1 --no-goal",
+        "encryption": "secure --at-rest --quick",
         "longrun": "longrun --quick",
         # Other rows need cgroups, release 0.4, or PostgreSQL, which deploy/deps does not install.
         "search": "search --quick --rows knn,hnsw,restart,tag,json",
