@@ -97,6 +97,7 @@ static void run_batch(struct sector_cipher *cipher, cipher_block nonce, uint64_t
     cipher_block blocks[BATCH_BLOCKS];
     uint64_t skipped = first % SECTOR_BLOCKS;
     const uint64_t sector_count = align_up(skipped + count, SECTOR_BLOCKS) / SECTOR_BLOCKS;
+    CHECK(sector_count > 0);
     for (uint64_t i = 0; i < sector_count; i++)
         tweaks[i] = nonce ^ (cipher_block) { first / SECTOR_BLOCKS + i, 0 };
     run_aes(cipher->tweak, tweaks, sector_count);
