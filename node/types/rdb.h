@@ -126,6 +126,8 @@ struct rdb_entry {
     struct rdb_value value;
 };
 
+#define RDB_VERSION_CHECKSUM 5u /* The first version with a checksum. */
+#define RDB_EOF_MARK_SIZE 40u
 #define RDB_FILE_HEAD_SIZE 512u /* Most bytes that rdb_file_begin() examines. */
 
 /* Borrows @bytes. */

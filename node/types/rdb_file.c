@@ -3,8 +3,6 @@
 #include "node/types/rdb_inner.h"
 
 #define HEADER_SIZE 9u
-#define VERSION_CHECKSUM 5u /* The first version with a checksum. */
-#define EOF_MARK_SIZE 40u
 #define DEPTH_MAX 3u /* Nesting depth of parentheses in a layout. */
 
 /* Opcodes that can appear in place of a value's type code. */
@@ -200,7 +198,7 @@ static void read_module_data(struct rdb_file *file, const struct rdb_scratch *ro
 static void check_trailer(struct rdb_file *file)
 {
     const struct slice rest = slice_of(file->in.at, (uint64_t)(file->in.end - file->in.at));
-    bool is_mark = rest.size == EOF_MARK_SIZE;
+    bool is_mark = rest.size == RDB_EOF_MARK_SIZE;
     for (uint64_t i = 0; is_mark && i < rest.size; i++)
         is_mark = rest.data[i] != 0 && strchr("0123456789abcdef", rest.data[i]) != NULL;
     if (rest.size == 0 || is_mark) return;
@@ -263,7 +261,7 @@ bool rdb_file_next(struct rdb_file *file, const struct rdb_scratch *room, struct
     if (file->is_aof) return false;
     if (entry->value.code != OPCODE_EOF) {
         read_key(file, room, entry);
-    } else if (file->version >= VERSION_CHECKSUM) {
+    } else if (file->version >= RDB_VERSION_CHECKSUM) {
         file->checksum = reader_u64(&file->in);
     }
     if (file->in.bad) file->wrong = "it is truncated or corrupt";

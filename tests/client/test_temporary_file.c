@@ -1,6 +1,5 @@
-/* kvctl's temporary files hold ciphertext, and are mapped as plaintext. */
+/* kvctl's temporary files hold ciphertext, and are read as plaintext. */
 #include <errno.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include "client/kvctl/backup/temporary.h"
@@ -10,9 +9,9 @@
 #define PIECE_SIZE 300007u
 #define SIZE (UINT64_C(40) * PIECE_SIZE)
 
-TEST(temporary_file, a_mapping_reads_the_plaintext_in_any_order_with_bounded_memory)
+TEST(temporary_file, reads_give_the_plaintext_in_any_order)
 {
-    static uint8_t piece[PIECE_SIZE], stored[PIECE_SIZE], resident[SIZE / 4096 + 1];
+    static uint8_t piece[PIECE_SIZE], stored[PIECE_SIZE];
     struct prng prng = prng_seed(1);
     struct temporary_file *file = temporary_file_create(temporary_root());
     for (uint32_t i = 0; i < PIECE_SIZE; i++) piece[i] = (uint8_t)prng_below(&prng, 256);
@@ -20,13 +19,11 @@ TEST(temporary_file, a_mapping_reads_the_plaintext_in_any_order_with_bounded_mem
     EXPECT_EQ(pread(file->handle, stored, PIECE_SIZE, 0), PIECE_SIZE);
     EXPECT_TRUE(memmem(stored, PIECE_SIZE, piece, 8) == NULL);
 
-    uint8_t *bytes = temporary_file_map(file);
-    for (uint64_t i = 0; i < 80; i++)
-        EXPECT_EQ(memcmp(bytes + i * 7 * PIECE_SIZE % SIZE, piece, PIECE_SIZE), 0);
-    uint64_t page_count = 0;
-    EXPECT_EQ(mincore(bytes, SIZE, resident), 0);
-    for (size_t i = 0; i < sizeof resident; i++) page_count += resident[i] & 1;
-    EXPECT_LT(page_count * (uint64_t)getpagesize(), SIZE / 2);
+    for (uint64_t i = 0; i < 40; i++) {
+        memset(stored, 0, PIECE_SIZE);
+        EXPECT_EQ(temporary_file_read(file, i * 7 * PIECE_SIZE % SIZE, stored, PIECE_SIZE), OK);
+        EXPECT_EQ(memcmp(stored, piece, PIECE_SIZE), 0);
+    }
     temporary_file_destroy(file);
 }
 

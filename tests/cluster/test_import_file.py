@@ -42,6 +42,12 @@ class Files(ImportTest):
         self.assertIn("set TMPDIR", self.pipe(data, code=REFUSED, TMPDIR=str(self.log)))
         self.assertEqual({}, content(self.ours))
 
+    def test_a_piped_file_is_larger_than_its_window(self):
+        for number in range(300):
+            self.theirs.call("SET", f"key:{number}", os.urandom(600_000 if number % 100 == 0 else 5000))
+        self.pipe(self.saved().read_bytes())
+        self.assert_same()
+
     def test_a_named_pipe_is_awaited_until_a_signal(self):
         self.theirs.call("SET", "k", 1)
         fifo = pathlib.Path(self.redis.directory, "fifo")

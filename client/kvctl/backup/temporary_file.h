@@ -8,15 +8,14 @@ struct temporary_file {
     struct ctl_files files; /* Its disk reads the plaintext. */
     disk_file handle;
     uint64_t size;
-    struct temporary_map *map;
 };
 
-/* Gives an empty file in @directory. These three functions set errno when they return NULL or false. */
+/* Gives an empty file in @directory. These two functions set errno when they return NULL or false. */
 struct temporary_file *temporary_file_create(const char *directory);
 bool temporary_file_append(struct temporary_file *file, struct slice data);
-/* Maps the complete plaintext for reading, until the file is destroyed. Pages are decrypted when they are touched, and
- * only a few megabytes stay in memory. One thread may use mappings, and must not pass them to system calls. */
-uint8_t *temporary_file_map(struct temporary_file *file);
+/* Reads all @size bytes. ERR_CORRUPT, ERR_IO. */
+enum err temporary_file_read(const struct temporary_file *file, uint64_t offset, void *data,
+                             uint64_t size);
 /* Describes a failure of temporary_file_create(), and returns ERR_IO. */
 enum err temporary_file_failed(const char *directory, char *message);
 /* @file may be NULL. */

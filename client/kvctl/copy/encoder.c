@@ -2,8 +2,6 @@
 
 #include <errno.h>
 
-#include "client/kvctl/backup/temporary.h"
-#include "client/kvctl/backup/temporary_file.h"
 #include "client/kvctl/copy/ctl_import.h"
 #include "client/kvctl/copy/entries.h"
 #include "client/kvctl/copy/stream_state.h"
@@ -19,22 +17,16 @@ void encoder_flush(struct encoder *encoder)
     const struct slice bytes = buf_slice(&encoder->out);
     encoder->out.size = 0;
     if (encoder->error != 0 || bytes.size == 0) return;
-    if (encoder->file == NULL) {
-        if (encoder->spill == NULL) encoder->spill = temporary_file_create(temporary_root());
-        if (encoder->spill == NULL || !temporary_file_append(encoder->spill, bytes))
-            encoder->error = errno;
-    } else {
-        if (fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
-            fflush(encoder->file) != 0)
-            encoder->error = errno;
-        encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
-    }
+    if (fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
+        fflush(encoder->file) != 0)
+        encoder->error = errno;
+    encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
     encoder->flushed_size += bytes.size;
 }
 
 static void flush_if_full(struct encoder *encoder)
 {
-    if (encoder->out.size >= BUFFER_SIZE) encoder_flush(encoder);
+    if (encoder->file != NULL && encoder->out.size >= BUFFER_SIZE) encoder_flush(encoder);
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
@@ -341,8 +333,7 @@ enum encoder_result encoder_append(struct encoder *encoder, uint32_t database,
 
 static void release_entry(struct encoder *encoder)
 {
-    temporary_file_destroy(encoder->spill);
-    encoder->spill = NULL;
+    if (encoder->out.size > BUFFER_SIZE) buf_close(&encoder->out);
     encoder->file = NULL;
     encoder->flushed_size = encoder->out.size = 0;
 }
@@ -353,17 +344,7 @@ enum encoder_result encoder_entry(struct encoder *encoder, uint32_t database,
     release_entry(encoder);
     const enum encoder_result result = encode(encoder, database, item, false);
     if (result != ENCODER_OK) return result;
-    struct slice bytes = buf_slice(&encoder->out);
-    if (encoder->spill != NULL) {
-        encoder_flush(encoder);
-        if (encoder->error != 0) return ENCODER_FAILED;
-        const uint8_t *mapping = temporary_file_map(encoder->spill);
-        if (mapping == NULL) {
-            encoder->error = errno;
-            return ENCODER_FAILED;
-        }
-        bytes = slice_of(mapping, encoder->flushed_size);
-    }
+    const struct slice bytes = buf_slice(&encoder->out);
     *entry = (struct rdb_entry){
         .key = item->key,
         .expiry_ms = item->expiry_ms,

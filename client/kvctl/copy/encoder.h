@@ -11,10 +11,9 @@
  * encoder_append() or encoder_entry(). */
 struct encoder {
     struct dataset *dataset;
-    uint16_t version;             /* The RDB version that the reader understands. */
-    FILE *file;                   /* Borrowed. */
-    struct temporary_file *spill; /* Holds a large entry, if there is no file. */
-    int error;                    /* The errno of the first failed write, or 0. */
+    uint16_t version; /* The RDB version that the reader understands. */
+    FILE *file;       /* Borrowed. */
+    int error;        /* The errno of the first failed write, or 0. */
     /* The last key is a stream with a string whose listpack encoding differs between Redis releases. */
     bool is_ambiguous;
     bool is_extended; /* It is a stream for which stream_state_is_extended() holds. */
@@ -37,7 +36,7 @@ enum encoder_result encoder_append(struct encoder *encoder, uint32_t database,
                                    const struct dataset_item *item);
 /* Moves encoder.out to the file. */
 void encoder_flush(struct encoder *encoder);
-/* Encodes one key. @entry is borrowed until the next call. A large value is mapped from a temporary file. */
+/* Encodes one key in memory. @entry is borrowed until the next call. */
 enum encoder_result encoder_entry(struct encoder *encoder, uint32_t database,
                                   const struct dataset_item *item, struct rdb_entry *entry);
 void encoder_close(struct encoder *encoder);
