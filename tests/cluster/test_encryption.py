@@ -381,14 +381,18 @@ class Tools(Case):
         first.kill()
         second.kill()
 
-        def recover(*options):
+        def recover(*options, answer="writes that node1 does not have are lost\n"):
             return subprocess.run([os.path.join(harness.BIN, "kvnode"), "recover", "--force", "--data", first.data, *options],
-                                  input="writes that node1 does not have are lost\n", capture_output=True, text=True,
+                                  input=answer, capture_output=True, text=True,
                                   timeout=PATIENCE, env=harness.clean_environment(), check=False).stderr
         replica = shutil.copytree(pathlib.Path(second.data, "shards/1"), pathlib.Path(first.data, "shards/1"))
         self.assertIn("no key was given", recover())
         self.assertIn("not in the node's keyring", recover("--" + OPTION, self.key_file))
         shutil.copy(pathlib.Path(second.data, "keyring"), replica)
+        pathlib.Path(first.data, "left.tmp").write_text("a start would delete this")
+        before = contents(first.data)
+        self.assertIn("confirmation does not match", recover("--" + OPTION, self.key_file, answer="no\n"))
+        self.assertEqual(set(), {path for path, _ in before.items() ^ contents(first.data).items()})
         self.assertEqual("", recover("--" + OPTION, self.key_file))
         data.verify(first.start().wait_serving(PATIENCE), "k", 200, 2000)
 

@@ -662,7 +662,6 @@ enum err host_disk_open_node(struct host_disk *disk, const char *path, const cha
     err = open_folder(disk, path, message);
     if (err == OK) err = encryption_open(&disk->disk, &disk->keyring, &masters, message);
     master_key_wipe(&masters);
-    if (err == OK) sweep(disk);
     if (err != OK) host_disk_close(disk);
     return err;
 }
@@ -672,7 +671,6 @@ enum err host_disk_open_replica(struct host_disk *disk, const char *path,
 {
     enum err err = open_folder(disk, path, message);
     if (err == OK) err = encryption_open_replica(&disk->disk, keyring, message);
-    if (err == OK) sweep(disk);
     if (err != OK) host_disk_close(disk);
     return err;
 }
@@ -706,6 +704,7 @@ bool host_disk_peek_identity(const char *path, const char *key_file, struct iden
 enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero)
 {
     CHECK(!disk->is_running);
+    sweep(disk);
     disk->disk.io = "thread";
     if (!host_lanes_start(&disk->lanes, loop, &disk->watch, run_in_lane, disk)) return ERR_IO;
     host_append_init(&disk->append, prezero && host_append_should_prezero(disk->folder));

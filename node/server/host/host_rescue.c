@@ -220,7 +220,8 @@ static int continue_alone(struct host_rescue_shards *shards, uint8_t id)
         fprintf(stderr, "kvnode: the confirmation does not match: nothing was changed\n");
         return EXIT_BAD_CONFIG;
     }
-    if (shards->map != NULL) err = host_rescue_shards_run(shards, message);
+    err = host_rescue_shards_confirm(shards, id, message);
+    if (err == OK && shards->map != NULL) err = host_rescue_shards_run(shards, message);
     if (err == OK) err = rescue_run(rescue, host_process_random(), message);
     if (err != OK) return complain(err, message);
     if (id != 0) {

@@ -10,11 +10,12 @@
 #include "node/sharding/map/shard_loss.h"
 #include "node/sharding/map/shard_store.h"
 #include "storage/base/mem.h"
+#include "storage/overlay_disk.h"
 
 #define REPLICA_KEYRING "shards/%u/" KEYRING_FILE
 
 /* A replica that was copied from another node needs a copy of that node's keyring in its directory. */
-static enum err import_keys(struct host_rescue_shards *shards, uint8_t id, char *message)
+static enum err load_keys(struct host_rescue_shards *shards, uint8_t id, char *message)
 {
     struct host_disk *node = &shards->replicas[0]->disk;
     struct master_keys masters;
@@ -23,8 +24,20 @@ static enum err import_keys(struct host_rescue_shards *shards, uint8_t id, char 
     if (node->disk.keyring == NULL || !identity_has_file(&node->disk, name)) return OK;
     enum err err = host_keys_read(shards->key_file, &masters, message);
     if (err == OK) err = keyring_load(&node->keyring, &node->disk, name, &masters, message);
+    master_key_wipe(&masters);
+    shards->replicas[id]->has_keyring = true;
+    return err;
+}
+
+/* Moves those keys into the node's keyring file. */
+static enum err save_keys(struct host_rescue_shards *shards, uint8_t id, char *message)
+{
+    struct host_disk *node = &shards->replicas[0]->disk;
+    struct master_keys masters;
+    char name[32];
+    (void)snprintf(name, sizeof name, REPLICA_KEYRING, id);
+    enum err err = host_keys_read(shards->key_file, &masters, message);
     if (err == OK) {
-        /* At once, because opening a store writes files with the newest key. */
         err = keyring_rotate(&node->keyring, &node->disk, &masters.list[0]);
         if (err == OK) err = node->disk.remove(node->disk.context, name);
         if (err != OK) (void)err_say(err, message, "cannot import %s: %s", name, err_name(err));
@@ -38,7 +51,7 @@ static enum err open_disk(struct host_rescue_shards *shards, uint8_t id, char *m
     struct host_rescue_replica *replica = shards->replicas[id];
     if (id == 0)
         return host_disk_open_node(&replica->disk, shards->data, shards->key_file, message);
-    const enum err err = import_keys(shards, id, message);
+    const enum err err = load_keys(shards, id, message);
     if (err != OK) return err;
     return host_disk_open_replica(&replica->disk, replica->path,
                                   shards->replicas[0]->disk.disk.keyring, message);
@@ -49,15 +62,15 @@ enum err host_rescue_shards_lock(struct host_rescue_shards *shards, uint8_t id, 
     if (shards->replicas[id] != NULL) return OK;
     struct host_rescue_replica *replica = mem_zero(sizeof *replica);
     (void)snprintf(replica->path, sizeof replica->path, "%s/shards/%u", shards->data, id);
-    if (id != 0 && access(replica->path, F_OK) != 0 && errno == ENOENT) {
+    /* A directory that appears after the confirmation is not part of the plan. */
+    if (shards->is_confirmed || (id != 0 && access(replica->path, F_OK) != 0 && errno == ENOENT)) {
         mem_free(replica);
         return err_say(ERR_NOT_FOUND, message, "this node has no replica of shard %u", id);
     }
     shards->replicas[id] = replica;
     const enum err err = open_disk(shards, id, message);
     replica->has_disk = err == OK;
-    if (err != OK || host_disk_start(&replica->disk, shards->loop, false) == OK) return err;
-    return err_say(ERR_IO, message, "cannot start the disk's threads: %s", strerror(errno));
+    return err;
 }
 
 enum err host_rescue_shards_open(struct host_rescue_shards *shards, uint8_t id, char *message)
@@ -65,7 +78,9 @@ enum err host_rescue_shards_open(struct host_rescue_shards *shards, uint8_t id, 
     const enum err err = host_rescue_shards_lock(shards, id, message);
     if (err != OK) return err;
     struct host_rescue_replica *replica = shards->replicas[id];
-    return rescue_open(&replica->rescue, &replica->disk.disk, host_process_random(), message);
+    struct disk *disk = &replica->disk.disk;
+    if (!shards->is_confirmed) disk = replica->overlay = overlay_disk_create(disk);
+    return rescue_open(&replica->rescue, disk, host_process_random(), message);
 }
 
 /* The recovery commits the whole log. */
@@ -218,6 +233,36 @@ enum err host_rescue_shards_plan(struct host_rescue_shards *shards, char *messag
     return err;
 }
 
+static void close_store(struct host_rescue_replica *replica)
+{
+    rescue_close(&replica->rescue);
+    overlay_disk_destroy(replica->overlay);
+    replica->overlay = NULL;
+}
+
+static enum err make_writable(struct host_rescue_shards *shards, uint8_t id, char *message)
+{
+    struct host_rescue_replica *replica = shards->replicas[id];
+    close_store(replica);
+    if (host_disk_start(&replica->disk, shards->loop, false) != OK)
+        return err_say(ERR_IO, message, "cannot start the disk's threads: %s", strerror(errno));
+    return replica->has_keyring ? save_keys(shards, id, message) : OK;
+}
+
+enum err host_rescue_shards_confirm(struct host_rescue_shards *shards, uint8_t id, char *message)
+{
+    enum err err = OK;
+    shards->is_confirmed = true;
+    /* All keys are saved first, because opening a store writes files with the newest one. */
+    for (uint8_t at = 0; at < SHARDS_MAX && err == OK; at++) {
+        if (shards->replicas[at] != NULL) err = make_writable(shards, at, message);
+    }
+    mem_free(shards->map);
+    shards->map = NULL;
+    if (err == OK) err = host_rescue_shards_open(shards, id, message);
+    return err == OK && id == 0 ? host_rescue_shards_plan(shards, message) : err;
+}
+
 enum err host_rescue_shards_run(struct host_rescue_shards *shards, char *message)
 {
     struct rescue *first = &shards->replicas[0]->rescue;
@@ -248,7 +293,7 @@ void host_rescue_shards_close(struct host_rescue_shards *shards)
     for (uint32_t id = SHARDS_MAX; id-- > 0;) {
         struct host_rescue_replica *replica = shards->replicas[id];
         if (replica == NULL) continue;
-        rescue_close(&replica->rescue);
+        close_store(replica);
         if (replica->has_disk) host_disk_close(&replica->disk);
     }
     (void)uv_run(shards->loop, UV_RUN_DEFAULT);
