@@ -344,6 +344,9 @@ class Tools(Case):
                 self.assertIn("--plaintext", kvctl("backup", *words, cluster=source, code=1))
         kvctl("backup", "save", backup, "--recipient", KEYS[0][0], cluster=cluster)
         archive.stream(cluster, "--recipient", KEYS[0][0]).wait_for().stop()
+        done = cluster.kvctl("backup", "restore", backup, "--identity", archive.identity, "--data", self.folder / "plain",
+                             "--name", "plain")
+        self.assertIn("the directory is not encrypted", done.stdout)
         for source in backup, archive.url:
             node.kill()
             shutil.rmtree(node.data)

@@ -329,6 +329,9 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)
     if (err == OK) exit = run_restore(ctl, set, &target, &masters);
     master_key_wipe(&masters);
     if (err != OK) return source_failed(ctl, err, message);
+    if (exit == CTL_DONE && !ctl->json && args->options[CTL_IDENTITY].data != NULL &&
+        files.disk.keyring == NULL)
+        (void)puts("the directory is not encrypted, because --encryption-key-file was not given");
     ctl_files_close(&files);
     source_set_close(set);
     return exit;
