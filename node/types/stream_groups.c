@@ -416,20 +416,45 @@ uint64_t stream_groups_count_released(const struct group *group)
 
 /* ---- the delivery index ---------------------------------------------------------------------------------- */
 
+/* Adds the pending entries from @low on that the index lacks. */
+static void index_from(const struct group *group, struct stream_id low)
+{
+    /* The order of the earlier deliveries within a millisecond is unknown, so their ids decide. */
+    const uint64_t sequence = stream_entries_new_number(group->stream);
+    const struct stream_groups_range range = {.group = group, .low = low, .high = STREAM_ID_MAX};
+    struct collection_raw_walk *walk = stream_groups_walk_pending(range, UINT64_MAX, WALK_NAMES,
+                                                                  NULL);
+    for (struct pending pending; stream_groups_next_pending(group, walk, &pending);) {
+        if (pending.sequence != 0) continue;
+        pending.sequence = sequence;
+        put_pending(group, &pending, false);
+    }
+}
+
 void stream_groups_index(struct group *group)
 {
     if (group->has_index) return;
     stream_entries_require_extensions(group->stream->eval);
     group->has_index = 1;
     stream_groups_put(group);
+    index_from(group, (struct stream_id){0});
+}
 
-    /* The order of the earlier deliveries within a millisecond is unknown, so their ids decide. */
-    const uint64_t sequence = stream_entries_new_number(group->stream);
-    struct collection_raw_walk *walk = stream_groups_walk_pending(
-        stream_groups_all_pending(group, 0), UINT64_MAX, WALK_NAMES, NULL);
-    for (struct pending pending; stream_groups_next_pending(group, walk, &pending);) {
-        pending.sequence = sequence;
-        put_pending(group, &pending, false);
+void stream_groups_unindex(const struct group *group, struct stream_id id)
+{
+    struct pending pending;
+    CHECK(stream_groups_find_pending(group, id, &pending));
+    CHECK(!stream_groups_is_released(&pending));
+    remove_from_index(group, &pending);
+    pending.sequence = 0;
+    put_pending(group, &pending, false);
+}
+
+void stream_groups_reindex(const struct entries *stream, struct stream_id low)
+{
+    struct collection_raw_walk *walk = stream_groups_walk(stream, NULL);
+    for (struct group group; stream_groups_next(stream, walk, &group);) {
+        if (group.has_index) index_from(&group, low);
     }
 }
 

@@ -109,9 +109,14 @@ uint64_t stream_groups_count_released(const struct group *group);
 
 /* Gives the group an index unless it has one. Ends the task if a member is too old. */
 void stream_groups_index(struct group *group);
+/* Takes the pending entry @id out of the index, so that CLAIM no longer visits it. Its stream entry is deleted, its id
+ * is not above the stream's last id, and it is not released. */
+void stream_groups_unindex(const struct group *group, struct stream_id id);
+/* Reverses that in all groups for the ids from @low on, which may be added again. */
+void stream_groups_reindex(const struct entries *stream, struct stream_id low);
 
-/* Iterates over a group's pending entries: the released ones, then the others by descending idle time. Without an
- * index, it sorts them first. */
+/* Iterates over a group's index: the released entries, then the others by descending idle time. Without an index, it
+ * sorts the pending entries first. */
 struct stream_groups_deliveries {
     const struct group *group;
     struct collection_raw_walk *walk; /* NULL: there is no index. */

@@ -10,7 +10,8 @@
  *
  * A group gets its delivery index with its first XNACK or XREADGROUP CLAIM. From then on, its GROUP value ends with a
  * u64 1, and each of its PENDING values with the u64 sequence, which orders the deliveries of one millisecond. An entry
- * that XNACK has released is owned by the number of its group, and its delivery time is STREAM_NEVER.
+ * that XNACK has released is owned by the number of its group, and its delivery time is STREAM_NEVER. Any other may
+ * lose its sequence and its place in the index once the stream entry is deleted.
  *
  * Each deduplication record has a RECORD and a QUEUE subkey. The digest is the first 16 bytes of the SHA-1 of the QUEUE
  * value, and the producer the first 63 bits of that of the producer id. */

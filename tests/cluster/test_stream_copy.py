@@ -8,7 +8,7 @@ import harness
 from harness import Client, wait_until
 from importing import REFUSED, ImportTest, Redis, content, run
 from mirroring import Background, MirrorTest, pipeline, random_types
-from test_stream_retries import fill, info, verify
+from test_stream_retries import claim, fill, info, verify
 
 # One RESTORE; entries by command; groups by command too, and verification in pages.
 SIZES = {"small": 5, "medium": 700, "large": 28_000}
@@ -57,6 +57,15 @@ class Copies(ImportTest):
             self.assertEqual([], [key for key, value in content(self.ours).items() if theirs[key] != value])
         follower.finish()
         verify(self, self.theirs, "before")
+
+    def test_trimmed_entries_that_claim_has_skipped_stay_pending(self):
+        fill(self.ours, "s", 50)
+        self.ours.call("XTRIM", "s", "MAXLEN", 2)
+        follower = Background(self, self.cluster, "export", self.url, "--follow").wait_for("following changes")
+        self.assertEqual(2, len(claim(self.ours, "s", "CLAIM", 0)))
+        self.catch_up(follower, self.ours, self.theirs)
+        follower.finish()
+        self.assertEqual([52, 52], [client.call("XPENDING", "s", "g")[0] for client in (self.ours, self.theirs)])
 
     def test_an_older_server_gets_released_entries_under_a_placeholder(self):
         for key in "ab":

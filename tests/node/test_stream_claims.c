@@ -72,6 +72,56 @@ TEST(stream_claims, a_destroyed_group_leaves_no_released_entry)
     stage_close(&stage);
 }
 
+/* Sends @lines, and returns the number of subkeys once all work has ended. */
+static uint64_t subkeys_after(struct stage *stage, int client, const char *lines)
+{
+    (void)ask(stage, client, lines);
+    trio_run(&stage->trio, 3000);
+    return subkey_count(stage);
+}
+
+static const uint32_t backlogs[] = {40, 3000}; /* The second needs jobs. */
+
+/* Leaves @count entries pending, and trims them. Returns the number of subkeys. */
+static uint64_t trim_backlog(struct stage *stage, uint32_t count)
+{
+    struct buf lines = {0};
+    for (uint32_t i = 1; i <= count; i++) buf_printf(&lines, "XADD s %u f a\n", i);
+    buf_printf(&lines, "XGROUP CREATE s g 0\nXREADGROUP GROUP g c STREAMS s >\nXTRIM s MAXLEN 0");
+    buf_u8(&lines, 0);
+    const uint64_t subkeys = subkeys_after(stage, 0, (const char *)lines.data);
+    buf_close(&lines);
+    return subkeys;
+}
+
+TEST(stream_claims, a_reader_that_blocks_builds_the_index)
+{
+    for (uint32_t i = 0; i < COUNT_OF(backlogs); i++) {
+        struct stage stage;
+        stage_open(&stage, 0);
+        const uint64_t before = trim_backlog(&stage, backlogs[i]);
+        EXPECT_EQ(subkeys_after(&stage, 1, CLAIM("c", "900000")), before + backlogs[i]);
+        EXPECT_TEXT(ask(&stage, 2, "XADD s 9000 f a"), "9000-0");
+        EXPECT_BEGINS(await(&stage, 1), "*1 *2 s *1 *4 9000-0");
+        stage_close(&stage);
+    }
+}
+
+TEST(stream_claims, trimmed_entries_leave_the_index_until_their_ids_can_be_added_again)
+{
+    for (uint32_t i = 0; i < COUNT_OF(backlogs); i++) {
+        struct stage stage;
+        stage_open(&stage, 0);
+        const uint64_t before = trim_backlog(&stage, backlogs[i]);
+        EXPECT_EQ(subkeys_after(&stage, 2, "XNACK s g FAIL IDS 1 2"), before + backlogs[i]);
+        EXPECT_EQ(subkeys_after(&stage, 1, CLAIM("c", "1000")), before + 1); /* The released one. */
+        EXPECT_EQ(subkeys_after(&stage, 2, "XSETID s 0"), before + backlogs[i]);
+        (void)subkeys_after(&stage, 2, "XADD s 1 f a");
+        EXPECT_BEGINS(await(&stage, 1), FIRST);
+        stage_close(&stage);
+    }
+}
+
 /* Adds @count entries and trims them. Each has its own producer, unless @producer is given. */
 static void produce(struct stage *stage, const char *producer, uint32_t count)
 {

@@ -438,6 +438,7 @@ void cmd_xsetid(struct eval *eval)
                         "stream length");
     }
     stream_entries_change(&stream, EVENT_XSETID);
+    if (stream_id_compare(last, stream.metadata->last) < 0) stream_groups_reindex(&stream, last);
     stream.metadata->last = last;
     if (added_count != UINT64_MAX) stream.metadata->added_count = added_count;
     if (!stream_id_is_zero(deleted)) stream_entries_note_deleted(&stream, deleted);

@@ -12,6 +12,7 @@
     "of this consumer by specifying a proper ID, or use the > ID to get new messages. The " id     \
     " ID would just return an empty result set."
 #define SEEN_STEP_MS 50 /* The minimum interval between log writes for a consumer's empty polls. */
+#define SKIPPED_MAX 32u /* If CLAIM skips more deleted entries, it takes them out of the index. */
 
 struct source {
     struct entries stream;
@@ -28,6 +29,7 @@ struct read {
     bool claims, may_index;
     int64_t idle_ms;       /* The argument of CLAIM. */
     struct buf *claimable; /* struct stream_id, of the current stream */
+    struct buf *skipped;   /* Likewise: deleted entries that the index does not need. */
     int64_t now_ms;
     const struct slice *keys; /* The ids follow the keys. */
     uint32_t key_count;
@@ -199,24 +201,48 @@ static int64_t idle_time_of(const struct read *read, const struct pending *pendi
     return cmd_stream_idle(read->now_ms, pending->is.delivered_ms);
 }
 
-/* Fills read.claimable, and returns its length. As in Redis, a deleted entry is skipped and stays pending. */
+/* As in Redis, a deleted entry stays pending. DUMP finds the released ones through the index. */
+static void skip_deleted(const struct read *read, const struct source *source,
+                         const struct pending *pending)
+{
+    if (!stream_groups_is_released(pending) &&
+        stream_id_compare(pending->id, source->stream.metadata->last) <= 0)
+        buf_append(read->skipped, &pending->id, sizeof pending->id);
+}
+
+/* Fills read.claimable and read.skipped, and returns the length of the first. */
 static NOINLINE uint64_t find_claimable(const struct read *read, struct source *source)
 {
     struct stream_groups_deliveries deliveries = stream_groups_deliveries(&source->group);
     struct pending pending;
     uint64_t count = 0;
-    read->claimable->size = 0;
+    read->claimable->size = read->skipped->size = 0;
     source->longest_idle_ms = 0;
     while (count < read->limit && stream_groups_next_delivery(&deliveries, &pending)) {
         if (idle_time_of(read, &pending) < read->idle_ms) {
             source->longest_idle_ms = idle_time_of(read, &pending);
             break;
         }
-        if (!stream_entries_get(&source->stream, pending.id, NULL)) continue;
+        if (!stream_entries_get(&source->stream, pending.id, NULL)) {
+            skip_deleted(read, source, &pending);
+            continue;
+        }
         buf_append(read->claimable, &pending.id, sizeof pending.id);
         count++;
     }
     return count;
+}
+
+/* Saves later calls the work that find_claimable() has spent on entries that it did not return. */
+static NOINLINE void update_index(const struct read *read, struct group *group)
+{
+    struct stream_id id;
+    stream_groups_index(group);
+    if (read->skipped->size <= SKIPPED_MAX * sizeof id) return;
+    for (uint64_t at = 0; at < read->skipped->size; at += sizeof id) {
+        memcpy(&id, read->skipped->data + at, sizeof id);
+        stream_groups_unindex(group, id);
+    }
 }
 
 static void redeliver(const struct read *read, const struct consumer *consumer,
@@ -270,10 +296,11 @@ static bool serve_new(const struct read *read, uint32_t i)
     struct collection_raw_walk *walk = walk_after(read, i, group->is.last,
                                                   read->limit - claim_count, &count);
     const bool is_empty = claim_count + count == 0;
+    /* The changes of a part of another command are rolled back if that blocks. */
+    if (read->may_index && (!is_empty || !read->blocks || read->eval->whole == NULL))
+        update_index(read, group);
     if (is_empty && blocking_is_queued(read->eval)) return false; /* Seen when it blocked. */
 
-    /* A command that blocks cannot keep a large change. */
-    if (read->may_index && (!is_empty || !read->blocks)) stream_groups_index(group);
     struct consumer consumer;
     (void)cmd_stream_open_consumer(group, read->consumer, read->now_ms, &consumer);
     if (is_empty) {
@@ -403,6 +430,7 @@ void cmd_xread(struct eval *eval)
     for (uint32_t i = 0; i < read.key_count; i++) open_source(&read, i);
     if (read.claims) {
         read.claimable = task_buf(eval);
+        read.skipped = task_buf(eval);
         read.may_index = shard_refusal(eval->shard, CMD_WRITE) == NULL &&
                          stream_entries_may_extend(eval);
     }
