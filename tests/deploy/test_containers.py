@@ -232,6 +232,7 @@ class Containers(unittest.TestCase):
         self.addCleanup(self.engine.run, "docker", "rm", "--force", name, check=False)
         for command, reply in ((["set", "k", "kept"], "OK"), (["get", "k"], "kept")):
             self.engine.run("docker", "run", "--detach", "--network=none", "--name", name, f"--volume={name}:/data", IMAGE, "--insecure")
+            harness.wait_until("the node is ready", lambda: "ready:" in self.engine.run("docker", "logs", name).stderr, 60, 0.3)
             self.assertIn(reply, self.engine.run("docker", "exec", name, "kvctl", "--timeout", "30s", *command).stdout)
             self.engine.run("docker", "rm", "--force", name)
 
