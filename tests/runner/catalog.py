@@ -33,7 +33,7 @@ PARTS = {
     "cluster.upgrades": "real processes: clusters and files of earlier releases",
     "cluster.features": "real processes: all other programs of tests/cluster/",
     "power": "power loss under the store and real nodes, on ext4 and xfs",
-    "soak": "all features under faults for 12 minutes: nothing is lost, and resources level off",
+    "soak": "all features under faults for 10 minutes: nothing is lost, and resources level off",
     "compat.redis": "replies compared with several releases of Redis",
     "compat.clients": "third-party clients and libraries, during failovers",
     "compat.queues": "job queues, with backlogs and outages",

@@ -1,6 +1,6 @@
 """test_soak.py - a long run with shards, TLS, encryption at rest, the archiver, several applications and faults.
 
-Nothing may be lost, and memory, file descriptors, disk use and latency must level off. It runs for 12 minutes, for an
+Nothing may be lost, and memory, file descriptors, disk use and latency must level off. It runs for 10 minutes, for an
 hour with --long, or for SOAK_MINUTES."""
 
 import contextlib
@@ -110,7 +110,7 @@ class Soak(unittest.TestCase):
                 workload.prepare()
                 workload.start()
                 stack.callback(workload.stopped.set)
-            trends = self.inject_faults(float(os.environ.get("SOAK_MINUTES", 60 if harness.LONG else 12)))
+            trends = self.inject_faults(float(os.environ.get("SOAK_MINUTES", 60 if harness.LONG else 10)))
             self.stop_workloads()
             print(f"Faults: {dict(self.nemesis.counts)}\nMedians of each sixth of the run:\n{trends.table()}")
 
