@@ -11,6 +11,9 @@
 #include "storage/base/mem.h"
 
 #define TIMEOUT_MS 2000u /* Or the election timeout, if that is longer. */
+#define PROBE_MS 500u
+#define LISTS_MAX                                                                                  \
+    4u /* Lists are large: more at once would use memory, and time out in the peers' queues. */
 #define CONGESTED_SIZE (4u * MIB)
 
 STATIC_CHECK(FANOUT_BODY_SIZE_MAX + KIB <= PEER_WHOLE_SIZE_MAX, "a frame travels whole");
@@ -19,6 +22,7 @@ struct pending_call {
     struct list all;
     struct hashtable_node link;
     uint32_t number;
+    bool is_counted; /* In fanout.list_count. */
     uint64_t session_id, until_ms;
     uint64_t awaited[PEERS_MAX]; /* Node ids by place; 0: no reply is due. */
     struct fanout_reply sum;
@@ -115,6 +119,8 @@ static void begin(struct core *core, struct session *session, enum fanout_kind k
     fanout->number = fanout->number % UINT32_MAX + 1;
     fanout->is_busy = true;
     call->number = session->head.acks.fanout = fanout->number;
+    call->is_counted = kind == FANOUT_LIST;
+    fanout->list_count += call->is_counted;
     call->session_id = session->id;
     call->until_ms = deadline(core);
     list_append(&fanout->calls, &call->all);
@@ -127,15 +133,22 @@ static void begin(struct core *core, struct session *session, enum fanout_kind k
     send_to_all(core, call_id(core, call->number), kind, body);
 }
 
+static void admit_next_list(struct core *core, struct pending_call *call)
+{
+    if (!call->is_counted) return;
+    call->is_counted = false;
+    core->fanout->list_count--;
+    core->more = true;
+}
+
 static bool is_complete(struct core *core, struct pending_call *call)
 {
     bool is_waiting = false;
     for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct peer *peer = &core->peers->list[i];
-        uint64_t *silent_count = &core->fanout->silent_counts[i];
         if (call->awaited[i] == 0) continue;
-        if (core->now_ms >= call->until_ms) *silent_count = peer->received_count + 1;
-        if (peer->is_connected && *silent_count != peer->received_count + 1) {
+        if (core->now_ms >= call->until_ms) core->fanout->is_silent[i] = true;
+        if (peer->is_connected && !core->fanout->is_silent[i]) {
             is_waiting = true;
         } else {
             call->sum.missing_node = call->awaited[i];
@@ -153,12 +166,23 @@ const struct fanout_reply *fanout_call(struct eval *eval, enum fanout_kind kind,
         if (core->shard->id == 0) fanout_send(core, kind, body);
         return &empty;
     }
-    if (!fanout_has_begun(eval)) begin(core, eval->session, kind, body);
+    if (!fanout_has_begun(eval)) {
+        eval->is_later = kind == FANOUT_LIST && core->fanout->list_count >= LISTS_MAX;
+        if (eval->is_later) return NULL;
+        begin(core, eval->session, kind, body);
+    }
 
     struct pending_call *call = find_call(core, call_id(core, eval->session->head.acks.fanout));
     CHECK(call != NULL);
     eval->is_later = !is_complete(core, call);
-    return eval->is_later ? NULL : &call->sum;
+    if (eval->is_later) return NULL;
+    admit_next_list(core, call);
+    return &call->sum;
+}
+
+void fanout_end(struct eval *eval)
+{
+    eval->session->head.acks.fanout = 0;
 }
 
 static enum err receive_reply(struct core *core, const struct peer *peer, struct reader *reader)
@@ -167,7 +191,9 @@ static enum err receive_reply(struct core *core, const struct peer *peer, struct
     const bool is_last = reader_u8(reader) != 0;
     const uint32_t count = reader_u32(reader);
     if (reader->bad) return ERR_CORRUPT;
-    if (call == NULL || peer == NULL) return OK;
+    if (peer == NULL) return OK;
+    core->fanout->is_silent[peer - core->peers->list] = false;
+    if (call == NULL) return OK;
 
     uint64_t *awaited = &call->awaited[peer - core->peers->list];
     if (*awaited != peer->identity.node_id) return OK;
@@ -236,16 +262,36 @@ void fanout_reply(struct core *core, struct fanout_request *request,
     free_request(request);
 }
 
+/* Other frames prove nothing: a node that repairs its log, or does not hear this one, sends them too. Returns whether
+ * any peer is silent. */
+static bool probe_silent(struct core *core)
+{
+    struct fanout *fanout = core->fanout;
+    bool has_silent = false;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        if (!is_reachable(&core->peers->list[i])) fanout->is_silent[i] = false;
+        has_silent |= fanout->is_silent[i];
+    }
+    if (has_silent && core->now_ms >= fanout->probe_ms) {
+        fanout->probe_ms = core->now_ms + PROBE_MS;
+        send_to_all(core, call_id(core, 0), FANOUT_PROBE, slice_text(""));
+    }
+    return has_silent;
+}
+
 void fanout_reap(struct core *core)
 {
     struct fanout *fanout = core->fanout;
     LIST_EACH(struct pending_call, call, &fanout->calls, all) {
         const struct session *session = sessions_find(core, call->session_id);
-        if (session == NULL || session->head.acks.fanout != call->number) free_call(fanout, call);
+        const bool is_over = session == NULL || session->head.acks.fanout != call->number;
+        if (is_over || core->now_ms >= call->until_ms) admit_next_list(core, call);
+        if (is_over) free_call(fanout, call);
     }
     LIST_EACH(struct fanout_request, request, &fanout->requests, all) {
         if (request->until_ms == 0) request->until_ms = deadline(core);
         if (core->now_ms >= request->until_ms) free_request(request);
     }
-    fanout->is_busy = !list_empty(&fanout->calls) || !list_empty(&fanout->requests);
+    fanout->is_busy = probe_silent(core) || !list_empty(&fanout->calls) ||
+                      !list_empty(&fanout->requests);
 }

@@ -6,6 +6,7 @@
 
 #define BODY_SIZE 12u
 #define FLAG 1u
+#define OVERDUE_MS 3000u
 #define STOPPING_MS 2u       /* PING interval while the node is stopping */
 #define SHARD_PING_MS 30000u /* Shard 0 measures the round trips between the same nodes. */
 #define LOST_MS 10000u       /* a PONG is dropped while the peer's own connection is down */
@@ -44,6 +45,14 @@ static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *r
     row->sent_ms = core->now_ms;
     row->sent_ns = clock_ns(core);
     row->is_parting = is_parting;
+}
+
+bool ping_is_overdue(const struct core *core, const struct peer *peer)
+{
+    const struct ping_row *row = &core->pings->rows[peer - core->peers->list];
+    const uint64_t silent_ms = core->now_ms - row->heard_ms;
+    return row->number != 0 && row->frame_count == peer->received_count &&
+           silent_ms >= OVERDUE_MS && silent_ms >= core->config->election_timeout_ms;
 }
 
 static uint64_t match_of(const struct core *core, const struct peer *peer)
@@ -99,6 +108,8 @@ void ping_tick(struct core *core)
         }
         note_lag(core, peer, row);
         ping_if_due(core, peer, row);
+        if (row->frame_count != peer->received_count) row->heard_ms = core->now_ms;
+        row->frame_count = peer->received_count;
     }
 }
 

@@ -25,6 +25,8 @@ struct ping_row {
     uint64_t sent_ms;       /* send time of the last PING */
     uint64_t sent_ns;       /* send time of the last PING on the high-resolution clock */
     uint64_t round_trip_us; /* last measured round trip; 0: none on this connection */
+    /* peer.received_count, and when it last changed. */
+    uint64_t frame_count, heard_ms;
     /* Leader only: time since which the peer has lacked an entry; 0: it has all. */
     uint64_t lacks_ms;
     uint32_t link_count;         /* the peer's link count when the PING was sent */
@@ -48,6 +50,9 @@ struct pings {
 void ping_tick(struct core *core);
 /* Handles a PING or PONG. On ERR_CORRUPT the caller closes the link. */
 enum err ping_receive(struct core *core, const struct wire_frame *frame);
+
+/* True if @peer owes a PONG and has sent nothing for 3 s, or for the election timeout if that is longer. */
+bool ping_is_overdue(const struct core *core, const struct peer *peer);
 
 /* Leader only: the number of entries that @peer has not acknowledged, and the approximate age of the oldest. An age
  * below one second is 0. A peer that has been unreachable since before this node became leader is assumed to have

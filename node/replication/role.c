@@ -4,6 +4,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/workers.h"
 #include "node/replication/leader.h"
+#include "node/replication/ping.h"
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
 #include "node/sharding/bus/shard_status.h"
@@ -61,7 +62,8 @@ uint32_t role_replicas(struct core *core, const struct session *session)
     uint32_t left = fewest_followers(core);
     for (uint32_t i = 0; i < core->peers->count && left > 0; i++) {
         const struct peer *peer = &core->peers->list[i];
-        if (!peer->is_known || !peer->is_connected || peer->nospace) continue;
+        if (!peer->is_known || !peer->is_connected || peer->nospace || ping_is_overdue(core, peer))
+            continue;
         places |= 1u << i;
         left--;
     }

@@ -410,6 +410,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     backups_tick(core->backups, core->shard->store, now_ms);
     readindex_tick(core);
     forward_tick(core);
+    workers_tick(core, &core->relay->workers);
     proxy_tick(core);
     query_tick(core, false);
     feeds_tick(core);

@@ -11,12 +11,14 @@ static bool serve(struct core *core, const struct fanout_request *request,
                                                           : slice_text(""));
     switch (request->kind) {
     case FANOUT_OPTIONS: global_options_receive(core, &body); break;
+    case FANOUT_GET_OPTIONS: global_options_encode_all(core, &reply->text); break;
     case FANOUT_LIST: cmd_client_serve_list(core, &body, reply); break;
     case FANOUT_KILL: cmd_client_serve_kill(core, &body, reply); break;
     case FANOUT_UNBLOCK: return cmd_client_serve_unblock(core, &body, reply);
     case FANOUT_PAUSE: cmd_client_serve_pause(core, &body); break;
     case FANOUT_UNPAUSE: cmd_client_serve_unpause(core); break;
     case FANOUT_REDIRECT: cmd_client_serve_redirect(core, request->node, &body, reply); break;
+    case FANOUT_WORKERS: workers_receive(&core->relay->workers, &body); break;
     default: break;
     }
     return true;

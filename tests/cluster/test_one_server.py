@@ -130,6 +130,35 @@ class SplitDatabase(OneShard):
     count, shards = 4, 2
 
 
+class Workers(unittest.TestCase):
+    def test_a_connection_to_another_node_waits_out_an_outage_too(self):
+        with harness.Cluster(2) as cluster:
+            cluster.wait_connected()
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            fetcher, related, stranger = (self.enterContext(node.client(60)) for node in (leader, follower, follower))
+            for client, library in (fetcher, "jobs"), (related, "jobs"), (stranger, "shop"):
+                client.call("CLIENT", "SETINFO", "LIB-NAME", library)
+            fetcher.call("BLPOP", "queue", "0.5")
+            leader.kill()
+            related.send("GET", "state")
+            for _ in range(2):
+                self.assertRaisesRegex(ReplyError, "CLUSTERDOWN", stranger.call, "GET", "state")
+            leader.start()
+            self.assertIsNone(related.read())
+
+
+class ManyLists(unittest.TestCase):
+    def test_each_list_of_a_burst_is_complete(self):
+        with harness.Cluster(2) as cluster:
+            cluster.wait_connected()
+            for _ in range(500):
+                self.enterContext(cluster.nodes[0].client(30)).call("CLIENT", "SETNAME", "w" * 1000)
+            callers = [self.enterContext(cluster.nodes[1].client(60)) for _ in range(200)]
+            for caller in callers:
+                caller.send("CLIENT", "LIST")
+            self.assertEqual({500}, {caller.read().count(b" name=w") for caller in callers})
+
+
 class ConfigurationFile(unittest.TestCase):
     def test_the_cluster_value_wins_until_it_is_removed_or_the_file_is_edited(self):
         with harness.Cluster(1, start=False) as cluster:

@@ -59,6 +59,25 @@ TEST(one_server, an_isolated_node_replicates_its_option_later_unless_a_newer_one
     }
 }
 
+TEST(one_server, a_lagging_node_overrides_a_value_from_a_fast_clock)
+{
+    struct sim *sim = begin(1, 9);
+    const uint32_t leader = sim_leader(sim);
+    const uint32_t node = (leader + 1) % 3;
+    const uint32_t fast = (leader + 2) % 3;
+    sim_crash(sim, node, true);
+    sim->nodes[fast].wall_offset_ms += 60000;
+    EXPECT_TEXT(ask(sim, fast, "CONFIG SET timeout 777"), OK_TEXT);
+    sim_net_block(sim, leader, node);
+    EXPECT_TRUE(sim_start(sim, node));
+    sim_run_for(sim, 3000);
+    EXPECT_TEXT(ask(sim, node, "CONFIG SET timeout 555"), OK_TEXT);
+    sim_net_heal(sim);
+    sim_run_for(sim, 5000);
+    expect_timeout(sim, "555");
+    scenario_end(sim);
+}
+
 TEST(one_server, an_option_in_a_transaction_is_replicated)
 {
     struct sim *sim = begin(1, 3);
@@ -112,6 +131,34 @@ TEST(one_server, a_silent_node_delays_one_command_and_makes_a_kill_uncertain)
     EXPECT_EQ(sim_ask(sim, leader, 200, "CLIENT LIST")[0], '$');
     sim_run_for(sim, 5000);
     EXPECT_EQ(ask(sim, leader, "CLIENT KILL USER default")[0], ':');
+    scenario_end(sim);
+}
+
+TEST(one_server, a_node_that_sends_but_does_not_reply_delays_one_command)
+{
+    struct sim *sim = begin(1, 10);
+    const uint32_t node = (sim_leader(sim) + 1) % 3;
+    sim_net_block(sim, node, (node + 1) % 3);
+    EXPECT_EQ(ask(sim, node, "CLIENT LIST")[0], '$');
+    sim_run_for(sim, 1100);
+    EXPECT_EQ(sim_ask(sim, node, 200, "CLIENT LIST")[0], '$');
+    sim_net_heal(sim);
+    sim_run_for(sim, 5000);
+    EXPECT_EQ(ask(sim, node, "CLIENT KILL USER default")[0], ':');
+    scenario_end(sim);
+}
+
+TEST(one_server, a_frozen_node_is_not_reported_as_a_replica)
+{
+    struct sim *sim = begin(1, 11);
+    const uint32_t leader = sim_leader(sim);
+    sim_freeze(sim, (leader + 2) % 3, 5000);
+    for (uint32_t is_back = 0; is_back < 2; is_back++) {
+        const char *field = is_back ? "connected_slaves:2" : "connected_slaves:1";
+        sim_run_for(sim, 4000);
+        for (uint32_t i = 0; i < 2; i++)
+            EXPECT_TRUE(strstr(ask(sim, (leader + i) % 3, "INFO replication"), field) != NULL);
+    }
     scenario_end(sim);
 }
 

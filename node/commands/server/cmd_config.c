@@ -10,7 +10,6 @@
 #include "node/engine/eval.h"
 #include "node/monitoring/metrics/shard_reports.h"
 #include "node/monitoring/stalls.h"
-#include "node/replication/fanout.h"
 #include "node/server/config/config.h"
 #include "node/server/session/sessions.h"
 #include "node/server/util/context.h"
@@ -360,7 +359,7 @@ static bool sets_cluster_option(const struct eval *eval)
 
 void cmd_config_set(struct eval *eval)
 {
-    if (fanout_has_begun(eval)) {
+    if (cmd_config_is_replicating(eval)) {
         cmd_config_replicate(eval);
         return;
     }
@@ -372,9 +371,9 @@ void cmd_config_set(struct eval *eval)
         cmd_acl_set_requirepass(eval, eval->args[3]);
         return;
     }
-    /* A new version must exceed the stored one, whatever the clocks show. */
+    /* A new version must exceed the existing ones, whatever the clocks show. */
     const bool is_for_cluster = sets_cluster_option(eval);
-    if (is_for_cluster && !cmd_config_catch_up(eval)) return;
+    if (is_for_cluster && !cmd_config_collect(eval)) return;
 
     struct settings *settings = mem_zero(sizeof *settings);
     settings->config = *eval->core->config;

@@ -52,6 +52,20 @@ bool cmd_config_catch_up(struct eval *eval)
     return !eval->is_later;
 }
 
+bool cmd_config_collect(struct eval *eval)
+{
+    if (!fanout_has_begun(eval) && !cmd_config_catch_up(eval)) return false;
+    if (!fanout_may_wait(eval)) return true;
+    const struct fanout_reply *others = fanout_call(eval, FANOUT_GET_OPTIONS, slice_text(""));
+    if (others == NULL) return false;
+    if (others->text.size > 0) {
+        struct reader list = reader_of(buf_slice(&others->text));
+        global_options_merge(eval->core, &list);
+    }
+    fanout_end(eval);
+    return true;
+}
+
 /* ---- committed options ----------------------------------------------------------------------- */
 
 /* Returns why the committed option @name cannot be sent to the leader, or NULL. */
@@ -155,6 +169,11 @@ static void begin_wait(const struct core *core, struct head_acks *wait)
         if ((options->unstored >> at & 1) != 0 && options->values[at].version > wait->index)
             wait->index = options->values[at].version;
     }
+}
+
+bool cmd_config_is_replicating(const struct eval *eval)
+{
+    return eval->session->head.acks.until_ms != 0;
 }
 
 void cmd_config_replicate(struct eval *eval)

@@ -18,9 +18,13 @@ bool cmd_config_reject_value(struct eval *eval, struct slice name,
 
 /* Waits, for a bounded time, until this node has the cluster's options. False: eval.is_later is set. */
 bool cmd_config_catch_up(struct eval *eval);
+/* The same, but also asks the reachable nodes, since this node's log may lag or have no leader. */
+bool cmd_config_collect(struct eval *eval);
 /* Validates a committed option. False: an error was replied. */
 bool cmd_config_check_committed(struct eval *eval, struct slice name, struct slice value);
 /* Completes a CONFIG SET of cluster options that this node has applied. Call again while it sets eval.is_later. */
 void cmd_config_replicate(struct eval *eval);
+/* True if an earlier evaluation of this command has called cmd_config_replicate(). */
+bool cmd_config_is_replicating(const struct eval *eval);
 
 #endif

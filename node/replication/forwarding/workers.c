@@ -1,8 +1,14 @@
 #include "node/replication/forwarding/workers.h"
 
+#include "node/engine/shard.h"
+#include "node/replication/fanout.h"
 #include "node/server/config/config.h"
+#include "node/server/session/sessions.h"
 #include "node/server/util/context.h"
 #include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define ANNOUNCE_MS 2000u
 
 /* Cluster clients and libkvclient retry or report CLUSTERDOWN and UNCERTAIN by themselves. */
 static bool handles_errors(const struct session *session)
@@ -25,18 +31,24 @@ static uint64_t key_of(const struct session *session)
     return hash64_seeded(host.data, host.size, library) | UINT64_C(1) << 63;
 }
 
+/* Returns whether @key is new. */
+static bool remember(struct workers *workers, uint64_t key)
+{
+    uint64_t *set = workers->sets[key % WORKERS_SET_COUNT];
+    uint32_t at = 0;
+    while (at < WORKERS_SET_SIZE - 1 && set[at] != key) at++;
+    const bool is_new = set[at] != key;
+    workers->version += is_new;
+    memmove(set + 1, set, at * sizeof *set);
+    set[0] = key;
+    return is_new;
+}
+
 void workers_add(struct workers *workers, struct session *session)
 {
     if (handles_errors(session)) return;
     session->client.is_worker = session->client.may_be_worker = true;
-    if (session->library == NULL) return;
-    const uint64_t key = key_of(session);
-    uint64_t *set = workers->sets[key % WORKERS_SET_COUNT];
-    uint32_t at = 0;
-    while (at < WORKERS_SET_SIZE - 1 && set[at] != key) at++;
-    workers->version += set[at] != key;
-    memmove(set + 1, set, at * sizeof *set);
-    set[0] = key;
+    if (session->library != NULL && remember(workers, key_of(session))) workers->announce_ms = 0;
 }
 
 void workers_note_names(struct workers *workers, struct session *session)
@@ -65,4 +77,28 @@ uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
 {
     const uint64_t factor = workers_include(workers, session) ? PENDING_WORKER_FACTOR : 1;
     return factor * core->config->park_ms;
+}
+
+void workers_tick(struct core *core, struct workers *workers)
+{
+    if (workers->version == 0 || core->shard->id != 0 || core->now_ms < workers->announce_ms)
+        return;
+    struct workers *listed = mem_zero(sizeof *listed);
+    struct buf body = {0};
+    workers->announce_ms = core->now_ms + ANNOUNCE_MS;
+    LIST_EACH(const struct session, session, &core->sessions->all, all) {
+        if (!session->client.is_worker || session->library == NULL || handles_errors(session))
+            continue;
+        const uint64_t key = key_of(session);
+        if (body.size < sizeof listed->sets && remember(listed, key)) buf_u64(&body, key);
+    }
+    if (body.size > 0) fanout_send(core, FANOUT_WORKERS, buf_slice(&body));
+    buf_close(&body);
+    mem_free(listed);
+}
+
+void workers_receive(struct workers *workers, struct reader *body)
+{
+    for (uint64_t key = reader_u64(body); !body->bad; key = reader_u64(body))
+        (void)remember(workers, key);
 }

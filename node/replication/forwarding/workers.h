@@ -6,7 +6,10 @@
  *
  * A worker's connection is one that has sent a blocking pop or stream read to the standalone port. Heartbeats and
  * acknowledgements use other connections, and so does a worker that reconnects. The node therefore remembers the
- * worker's host and library (CLIENT SETINFO LIB-NAME), and treats all connections with that pair alike. */
+ * worker's host and library (CLIENT SETINFO LIB-NAME), and treats all connections with that pair alike.
+ *
+ * A load balancer sends those connections to other nodes, so each node periodically announces the pairs of its
+ * connected workers. The body of FANOUT_WORKERS is a list of their u64 hashes. */
 #ifndef KV_REPLICATION_FORWARDING_WORKERS_H
 #define KV_REPLICATION_FORWARDING_WORKERS_H
 
@@ -18,7 +21,8 @@
 /* Hashes of host and library, in a set-associative cache. Each set begins with its most recent one; 0: unused. */
 struct workers {
     uint64_t sets[WORKERS_SET_COUNT][WORKERS_SET_SIZE];
-    uint64_t version; /* Number of hashes added so far. */
+    uint64_t version;     /* Number of hashes added so far. */
+    uint64_t announce_ms; /* When the next announcement is due. */
 };
 
 /* Returns the client's address without the port. */
@@ -32,5 +36,9 @@ bool workers_include(const struct workers *workers, struct session *session);
 /* Like pending_timeout_ms(), but also after a half-close: for the outcome of a command that may have run. */
 uint64_t workers_park_ms(const struct core *core, const struct workers *workers,
                          struct session *session);
+
+void workers_tick(struct core *core, struct workers *workers);
+/* Handles another node's announcement. */
+void workers_receive(struct workers *workers, struct reader *body);
 
 #endif

@@ -32,6 +32,10 @@ void global_options_load(struct core *core);
 /* Appends a body with the values that are not stored yet. */
 void global_options_encode(const struct core *core, bool announces_commit, struct buf *body);
 void global_options_receive(struct core *core, struct reader *body);
+/* Appends the reply to FANOUT_GET_OPTIONS. */
+void global_options_encode_all(struct core *core, struct buf *list);
+/* Applies the newer values among any number of such replies. */
+void global_options_merge(struct core *core, struct reader *list);
 /* True if a leader is reachable that can store the values. */
 bool global_options_can_store(struct core *core);
 /* Call before commands run, while cluster_options.unstored or is_resetting is set. */

@@ -118,8 +118,19 @@ void global_options_encode(const struct core *core, bool announces_commit, struc
 void global_options_receive(struct core *core, struct reader *body)
 {
     if (reader_u8(body) != 0) core->options->catch_up_until_ms = core->now_ms + CATCH_UP_MS;
+    global_options_merge(core, body);
+}
+
+void global_options_encode_all(struct core *core, struct buf *list)
+{
     global_options_load(core);
-    const uint32_t changed = cluster_options_merge(core->options, body);
+    cluster_options_encode(core->options, UINT32_MAX, list);
+}
+
+void global_options_merge(struct core *core, struct reader *list)
+{
+    global_options_load(core);
+    const uint32_t changed = cluster_options_merge(core->options, list);
     mark_unstored(core, changed);
     if (changed != 0) apply_values(core, core->config, changed);
 }
