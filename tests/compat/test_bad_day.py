@@ -235,17 +235,16 @@ class Outage(unittest.TestCase):
         libraries = self.available()
         if not libraries:
             self.skipTest("no library is installed")
-        with Cluster() as cluster, contextlib.ExitStack() as stack:
-            leader, (survivor, other) = cluster.leader(), cluster.followers()
-            killed, paused = (leader, other) if is_leader_killed else (other, leader)
-            deployments = [Deployment(library, cluster, survivor, other) for library in libraries]
+        with Cluster(5) as cluster, contextlib.ExitStack() as stack:
+            leader, (follower, also_paused, *survivors) = cluster.leader(), cluster.followers()
+            killed, paused = (leader, follower) if is_leader_killed else (follower, leader)
+            deployments = [Deployment(library, cluster, *survivors) for library in libraries]
             standalone = [deployment for deployment in deployments if not deployment.library.is_cluster]
             for deployment in deployments:
-                deployment.workers_environment.update(rounds.environment(survivor, survivor))  # The other node fails.
                 stack.enter_context(deployment.workers(2 if deployment.library.is_serial else 1))
             for deployment in standalone:
                 wait_until(f"{deployment.library.name} waits for a job",
-                           lambda: is_blocked(survivor, deployment.library.database), 90)
+                           lambda: is_blocked(survivors[0], deployment.library.database), 90)
             holds = [deployment.hold(9) for deployment in standalone]
 
             def before(deployment):
@@ -257,10 +256,12 @@ class Outage(unittest.TestCase):
 
             killed.kill()
             paused.pause()
+            also_paused.pause()
             for hold in holds:
                 hold.unlink()
             time.sleep(OUTAGE_SECONDS)
             paused.resume()
+            also_paused.resume()
             killed.start().wait_serving()
 
             def after(deployment):

@@ -30,14 +30,11 @@ def usage(node):
     return json.loads(node.http("/overview")[1])["databases"]
 
 
-def other_leader(cluster, node):
-    """Returns the leader, after moving the leadership away from the node."""
-    def find():
-        if (leader := cluster.leader(60)) is not node:
-            return leader
-        cluster.kvctl("leader", "transfer", cluster.nodes[1].name)
-        return None
-    return wait_until("another node leads", find, 90)
+def lead(cluster, node):
+    def leads():
+        cluster.kvctl("leader", "transfer", node.name)
+        return cluster.leader(60) is node
+    wait_until(f"{node.name} leads", leads, 90)
 
 
 def stalls(node):
@@ -58,12 +55,12 @@ class CacheBesideQueues(unittest.TestCase):
     def test_leaders_are_killed(self):
         web, *_ = [rounds.prepared(name) for name in ("web", BULLMQ.folder, SIDEKIQ.folder)]
         with Cluster(park="60s") as cluster, contextlib.ExitStack() as stack:
-            node = cluster.nodes[0]  # All clients use this node, which is never killed.
+            node, other, leader = cluster.nodes  # Clients use the two nodes that are never killed.
             wait_until("the budget is set", lambda: node.call("KV.BUDGET", 1, "MAXBYTES", BUDGET, "POLICY", "allkeys-lru"), 60)
             node.call("CONFIG", "SET", "notify-keyspace-events", "Ee", timeout=60)
             listener = stack.enter_context(node.client(60))
             listener.call("SUBSCRIBE", "__keyevent@0__:evicted")
-            queues = [Deployment(library, cluster, node, node) for library in (BULLMQ, SIDEKIQ)]
+            queues = [Deployment(library, cluster, node, other) for library in (BULLMQ, SIDEKIQ)]
             for queue in queues:
                 queue.workers_environment["DATABASE"] = queue.callers_environment["DATABASE"] = "0"
                 queue.workers_environment["STALLED_MS"] = "3000"
@@ -73,7 +70,7 @@ class CacheBesideQueues(unittest.TestCase):
             for queue in queues:
                 stack.enter_context(queue.workers())
             log = pathlib.Path(cluster.directory, "django.log")
-            django = stack.enter_context(rounds.working([rounds.PYTHON, "fill_cache.py"], web, rounds.environment(node, node), log))
+            django = stack.enter_context(rounds.working([rounds.PYTHON, "fill_cache.py"], web, rounds.environment(node, other), log))
 
             def pages():
                 self.assertIsNone(django.poll(), "a cache write has failed")
@@ -88,7 +85,7 @@ class CacheBesideQueues(unittest.TestCase):
                 # Earlier jobs whose delivery was lost in a kill cannot run while held jobs occupy all threads.
                 wait_until("each worker holds a job", lambda first=kill * JOBS: all(
                     max(queue.runs(), default=-1) >= first for queue in queues), 180)
-                leader = other_leader(cluster, node)
+                lead(cluster, leader)
                 for hold in holds[kill]:
                     hold.unlink()
                 queues[0].wait_runs(kill * JOBS + 2 * THREADS)

@@ -59,9 +59,9 @@ class SharedDatabase(unittest.TestCase):
     def test_slots_move_and_leaders_are_killed(self):
         web, *_ = [rounds.prepared(name) for name in ("web", *(library.folder for library in LIBRARIES))]
         with ShardedCluster(3, 3, [DATABASE], **PATIENT) as cluster, contextlib.ExitStack() as stack:
-            node = cluster.nodes[0]  # All clients use this node, which is never killed.
-            variables = {**rounds.environment(node, node), "DATABASE": str(DATABASE), "STALLED_MS": "15000"}
-            queues = [Deployment(library, cluster, node, node) for library in LIBRARIES]
+            node, other, victim = cluster.nodes  # Clients use the two nodes that are never killed.
+            variables = {**rounds.environment(node, other), "DATABASE": str(DATABASE), "STALLED_MS": "15000"}
+            queues = [Deployment(library, cluster, node, other) for library in LIBRARIES]
             for queue in queues:
                 queue.workers_environment.update(variables)
                 queue.callers_environment.update(variables)
@@ -84,7 +84,7 @@ class SharedDatabase(unittest.TestCase):
             self.assertGreater(cluster.cross_shard_writes(), JOBS)
             for phase in range(1, 7 if harness.LONG else 2):
                 # The jobs are released just before the kill, so that it interrupts the workers' transactions.
-                first, victim = phase * JOBS, cluster.nodes[1 + phase % 2]
+                first = phase * JOBS
                 holds = [queue.hold(number) for number in range(first, first + JOBS) for queue in queues]
                 for_each(queues, lambda queue, first=first: queue.step("submit", first, JOBS, 0))
                 for queue in queues:
