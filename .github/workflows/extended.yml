@@ -22,7 +22,7 @@ jobs:
                tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
                cluster.operations, cluster.upgrades, cluster.features, power, soak,
                compat.redis, compat.clients, compat.queues,
-               compat.agents, deploy.local, deploy.packages, deploy.tarball, kubernetes.upgrades, kubernetes.disasters,
+               compat.agents, deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,
                jepsen, jepsen-unit, bench-smoke]
     uses: ./.github/workflows/tests.yml
     with:

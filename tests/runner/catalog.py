@@ -39,8 +39,7 @@ PARTS = {
     "compat.queues": "job queues, with backlogs and outages",
     "compat.agents": "frameworks for AI agents, and search libraries",
     "deploy.local": "deploy/up, the tutorial, documented defaults, CMake projects, alerts",
-    "deploy.packages": "Debian packages, containers, the Helm chart",
-    "deploy.tarball": "the tarballs for x86-64 and arm64, in an empty root",
+    "deploy.packages": "Debian packages, the tarball, containers, the Helm chart",
     "kubernetes.upgrades": "the Helm chart on a real Kubernetes: life cycle and upgrades",
     "kubernetes.disasters": "the Helm chart on a real Kubernetes: lost volumes, recovery, restore",
     "jepsen": "consistency of a real cluster under faults",
@@ -61,8 +60,7 @@ PROGRAM_PARTS = {
     "compat.queues": "compat-(bad_day.*|job_queues|cache_beside_queues|split_applications)",
     "compat.agents": "compat-(agents|agent_frameworks|search_libraries|examples)",
     "compat.clients": "compat-.*",
-    "deploy.packages": "deploy-(package|containers|helm)",
-    "deploy.tarball": "deploy-tarball",
+    "deploy.packages": "deploy-(package|tarball|containers|helm)",
     "deploy.local": "deploy-.*",
     "client": "client-.*",
     "power": "power-.*",
@@ -180,6 +178,8 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
         for path in sorted(Path("tests/cluster").glob("test_*.py")):
             if re.fullmatch(pattern, stem := path.stem.removeprefix("test_")):
                 yield part, program(f"{part.partition('.')[0]}-{stem}", path, name, folder, options)
+
+    yield "arm64", program("arm64-tarball", Path("tests/deploy/test_tarball.py"), "arm64", "build/arm64/emulated", options)
 
     for part, tests in (("upgrades", ["chart_of_release"]), ("disasters", ["test_disasters", "test_six_pods"])):
         yield f"kubernetes.{part}", step(Kind.APART, f"kubernetes-{part}", 3000, "release", sys.executable,
