@@ -47,11 +47,18 @@ static struct slice next_chunk(struct slice *bytes, const struct rdb_scratch *ro
     return step;
 }
 
-uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room)
+uint64_t rdb_checksum_range(struct rdb_source *source, struct slice range,
+                            const struct rdb_scratch *room)
 {
     uint64_t sum = 0;
-    while (bytes.size > 0) sum = rdb_checksum_update(sum, next_chunk(&bytes, room));
+    while (range.size > 0)
+        sum = rdb_checksum_update(sum, rdb_view(source, next_chunk(&range, room)));
     return sum;
+}
+
+uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room)
+{
+    return rdb_checksum_range(NULL, bytes, room);
 }
 
 bool rdb_payload_open(struct slice payload, const struct rdb_scratch *room, struct rdb_value *value)

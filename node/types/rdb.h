@@ -11,6 +11,7 @@
 #ifndef KV_TYPES_RDB_H
 #define KV_TYPES_RDB_H
 
+#include "node/types/rdb_input.h"
 #include "node/types/rdb_pack.h"
 #include "storage/format/element.h"
 
@@ -31,12 +32,13 @@ enum {
 struct rdb_value {
     uint8_t code;
     uint16_t version;
-    struct slice body; /* Borrows. */
+    struct slice body; /* A borrowed range of the source. */
+    struct rdb_source *source;
 };
 
 /* Buffers and a callback supplied by the caller. */
 struct rdb_scratch {
-    struct buf *name, *value; /* Buffers for decompressed strings. */
+    struct buf *name, *value; /* Buffers for strings that are compressed or come from a source. */
     uint64_t size_max;        /* Largest decompressed string. */
     /* Called between steps of long work with the number of bytes processed. May be NULL. */
     void (*work)(void *context, uint64_t size);
@@ -46,6 +48,8 @@ struct rdb_scratch {
 /* ---- payloads (rdb.c) ----------------------------------------------------------------------------------- */
 
 uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room);
+uint64_t rdb_checksum_range(struct rdb_source *source, struct slice range,
+                            const struct rdb_scratch *room);
 uint64_t rdb_checksum_update(uint64_t sum, struct slice bytes);
 /* False if the payload is too short or its checksum is wrong. */
 bool rdb_payload_open(struct slice payload, const struct rdb_scratch *room,
@@ -84,7 +88,7 @@ struct rdb_reader {
     uint64_t count; /* Elements read so far. */
     const struct rdb_scratch *room;
     const struct rdb_format *format;
-    struct reader in;
+    struct rdb_input in;
     struct rdb_pack pack;
     uint64_t left;    /* Elements or packs not yet started. */
     uint64_t base_ms; /* Base of relative expiries. */
@@ -106,7 +110,7 @@ bool rdb_is_unknown_json(const struct rdb_value *value);
 /* ---- files (rdb_file.c) --------------------------------------------------------------------------------- */
 
 struct rdb_file {
-    struct reader in;
+    struct rdb_input in;
     const char *wrong; /* Why reading cannot continue; NULL: no error. */
     bool is_aof;       /* The error is that the input is an append-only file, or part of one. */
     uint16_t version;
@@ -115,7 +119,7 @@ struct rdb_file {
     uint64_t checksum;
     /* If set by the caller, collects the function libraries as a payload body (rdb_function.h). */
     struct buf *functions;
-    /* Likewise for the auxiliary data of modules: a struct slice of the input for each, from its module id on. */
+    /* Likewise for the auxiliary data of modules: a range of the input for each, from its module id on. */
     struct buf *module_data;
     char digits[RDB_DIGITS_SIZE];
 };
@@ -126,12 +130,11 @@ struct rdb_entry {
     struct rdb_value value;
 };
 
-#define RDB_VERSION_CHECKSUM 5u /* The first version with a checksum. */
-#define RDB_EOF_MARK_SIZE 40u
 #define RDB_FILE_HEAD_SIZE 512u /* Most bytes that rdb_file_begin() examines. */
 
 /* Borrows @bytes. */
 void rdb_file_begin(struct rdb_file *file, struct slice bytes);
+void rdb_file_begin_range(struct rdb_file *file, struct rdb_source *source, struct slice range);
 /* False on error (see file.wrong) or at the end, where file.in points after the checksum. Only the extent of a value
  * is verified. */
 bool rdb_file_next(struct rdb_file *file, const struct rdb_scratch *room, struct rdb_entry *entry);

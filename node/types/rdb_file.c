@@ -3,6 +3,8 @@
 #include "node/types/rdb_inner.h"
 
 #define HEADER_SIZE 9u
+#define VERSION_CHECKSUM 5u /* The first version with a checksum. */
+#define EOF_MARK_SIZE 40u
 #define DEPTH_MAX 3u /* Nesting depth of parentheses in a layout. */
 
 /* Opcodes that can appear in place of a value's type code. */
@@ -21,22 +23,22 @@ enum opcode {
     OPCODE_EOF,
 };
 
-static void skip_simple(struct reader *in, char part)
+static void skip_simple(struct rdb_input *in, char part)
 {
     if (strchr("snv", part) != NULL) {
         (void)rdb_string_read(in);
     } else if (part == 'l' || part == 'r') {
         (void)rdb_length(in);
     } else if (part == 't') {
-        const uint8_t size = reader_u8(in);
-        if (size < RDB_SCORE_NAN) (void)reader_bytes(in, size);
+        const uint8_t size = rdb_input_u8(in);
+        if (size < RDB_SCORE_NAN) (void)rdb_input_skip(in, size);
     } else {
-        (void)reader_bytes(in, part == 'e' || part == 'f' ? 8 : (uint64_t)(part - '0'));
+        (void)rdb_input_skip(in, part == 'e' || part == 'f' ? 8 : (uint64_t)(part - '0'));
     }
 }
 
 /* Skips the one of @parts that @tag selects. */
-static void skip_tagged(struct reader *in, uint64_t tag, const char *parts)
+static void skip_tagged(struct rdb_input *in, uint64_t tag, const char *parts)
 {
     if (tag < strlen(parts)) {
         skip_simple(in, parts[tag]);
@@ -45,7 +47,7 @@ static void skip_tagged(struct reader *in, uint64_t tag, const char *parts)
     }
 }
 
-static void skip_module(struct reader *in)
+static void skip_module(struct rdb_input *in)
 {
     for (uint64_t tag = rdb_length(in); tag != RDB_MODULE_EOF && !in->bad; tag = rdb_length(in)) {
         skip_tagged(in, tag - 1, "ll48s");
@@ -53,7 +55,7 @@ static void skip_module(struct reader *in)
 }
 
 /* Layout: a count, a flag for an optional cursor, then each element's index, tag and value. */
-static void skip_array(struct reader *in)
+static void skip_array(struct rdb_input *in)
 {
     uint64_t left = rdb_length(in);
     if (rdb_length(in) != 0) (void)rdb_length(in);
@@ -63,7 +65,7 @@ static void skip_array(struct reader *in)
     }
 }
 
-static void skip_part(struct reader *in, char part, const struct rdb_scratch *room)
+static void skip_part(struct rdb_input *in, char part, const struct rdb_scratch *room)
 {
     const uint8_t *begin = in->at;
     if (part == 'm') {
@@ -76,7 +78,7 @@ static void skip_part(struct reader *in, char part, const struct rdb_scratch *ro
     rdb_work(room, (uint64_t)(in->at - begin));
 }
 
-static void skip(struct reader *in, const char *layout, const struct rdb_scratch *room)
+static void skip(struct rdb_input *in, const char *layout, const struct rdb_scratch *room)
 {
     struct loop {
         const char *begin;
@@ -157,12 +159,17 @@ static void reject_header(struct rdb_file *file, struct slice bytes)
     if (has_at(bytes, 0, "file ")) reject_aof(file, "it is the manifest of an append-only file");
 }
 
+void rdb_file_begin_range(struct rdb_file *file, struct rdb_source *source, struct slice range)
+{
+    *file = (struct rdb_file){.in = rdb_input_of(source, range)};
+    const struct slice head = rdb_input_bytes(&file->in, HEADER_SIZE);
+    file->version = version_of(head, "REDIS") | version_of(head, "VALKEY");
+    if (file->version == 0) reject_header(file, rdb_view_prefix(source, range, RDB_FILE_HEAD_SIZE));
+}
+
 void rdb_file_begin(struct rdb_file *file, struct slice bytes)
 {
-    *file = (struct rdb_file){.in = reader_of(bytes)};
-    const struct slice head = reader_bytes(&file->in, HEADER_SIZE);
-    file->version = version_of(head, "REDIS") | version_of(head, "VALKEY");
-    if (file->version == 0) reject_header(file, bytes);
+    rdb_file_begin_range(file, NULL, bytes);
 }
 
 /* Redis 7 sets aof-base, Redis 4 to 6 aof-preamble. The value is the text or the number 0 in an RDB file. */
@@ -172,8 +179,11 @@ static void read_aux_field(struct rdb_file *file, const struct rdb_scratch *room
     const struct rdb_string value = rdb_string_read(&file->in);
     rdb_work(room, name.bytes.size + value.bytes.size);
     const char one = value.first == RDB_STRING_INT ? 1 : '1';
-    if (file->in.bad || !slice_equal(value.bytes, slice_of(&one, 1))) return;
-    if (slice_equal_fold(name.bytes, "aof-base") || slice_equal_fold(name.bytes, "aof-preamble"))
+    if (file->in.bad ||
+        !slice_equal(rdb_view_prefix(value.source, value.bytes, 2), slice_of(&one, 1)))
+        return;
+    const struct slice text = rdb_view_prefix(name.source, name.bytes, sizeof "aof-preamble");
+    if (slice_equal_fold(text, "aof-base") || slice_equal_fold(text, "aof-preamble"))
         reject_aof(file, "it is the base or the RDB preamble of an append-only file");
 }
 
@@ -183,7 +193,7 @@ static void read_function(struct rdb_file *file, const struct rdb_scratch *room)
     skip(&file->in, "s", room);
     if (file->functions == NULL || file->in.bad) return;
     buf_u8(file->functions, OPCODE_FUNCTION);
-    buf_append(file->functions, begin, (uint64_t)(file->in.at - begin));
+    rdb_append(file->functions, file->in.source, slice_of(begin, (uint64_t)(file->in.at - begin)));
 }
 
 static void read_module_data(struct rdb_file *file, const struct rdb_scratch *room)
@@ -197,8 +207,9 @@ static void read_module_data(struct rdb_file *file, const struct rdb_scratch *ro
 
 static void check_trailer(struct rdb_file *file)
 {
-    const struct slice rest = slice_of(file->in.at, (uint64_t)(file->in.end - file->in.at));
-    bool is_mark = rest.size == RDB_EOF_MARK_SIZE;
+    const struct slice rest = rdb_view_prefix(file->in.source, rdb_input_rest(&file->in),
+                                              EOF_MARK_SIZE + 1);
+    bool is_mark = rest.size == EOF_MARK_SIZE;
     for (uint64_t i = 0; is_mark && i < rest.size; i++)
         is_mark = rest.data[i] != 0 && strchr("0123456789abcdef", rest.data[i]) != NULL;
     if (rest.size == 0 || is_mark) return;
@@ -216,7 +227,7 @@ static uint64_t expiry_of(int64_t unix_ms)
 static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_scratch *room,
                         struct rdb_entry *entry)
 {
-    struct reader *in = &file->in;
+    struct rdb_input *in = &file->in;
     switch (code) {
     case OPCODE_EXTRA:
         skip(in, file->version >= RDB_VERSION_VALKEY ? "s(ll)" : "(4m)", room);
@@ -228,8 +239,8 @@ static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_sc
     case OPCODE_FREQ: skip(in, "1", room); break;
     case OPCODE_AUX: read_aux_field(file, room); break;
     case OPCODE_RESIZEDB: skip(in, "ll", room); break;
-    case OPCODE_EXPIRETIME_MS: entry->expiry_ms = expiry_of((int64_t)reader_u64(in)); break;
-    case OPCODE_EXPIRETIME: entry->expiry_ms = expiry_of((int64_t)reader_u32(in) * 1000); break;
+    case OPCODE_EXPIRETIME_MS: entry->expiry_ms = expiry_of((int64_t)rdb_input_u64(in)); break;
+    case OPCODE_EXPIRETIME: entry->expiry_ms = expiry_of((int64_t)rdb_input_u32(in) * 1000); break;
     case OPCODE_SELECTDB: file->database = rdb_length(in); break;
     default: return false;
     }
@@ -244,7 +255,10 @@ static void read_key(struct rdb_file *file, const struct rdb_scratch *room, stru
         return;
     }
     struct rdb_string key = rdb_string_read(&file->in);
-    if (rdb_string_decode(&key, room, room->name, file->digits) != RDB_OK) file->in.bad = true;
+    /* A corrupt length must not load the rest of a source into memory. */
+    const bool is_too_long = key.source != NULL && key.bytes.size > VALUE_SIZE_MAX;
+    if (is_too_long || rdb_string_decode(&key, room, room->name, file->digits) != RDB_OK)
+        file->in.bad = true;
     const uint8_t *begin = file->in.at;
     skip(&file->in, layout, room);
     entry->key = key.bytes;
@@ -253,16 +267,16 @@ static void read_key(struct rdb_file *file, const struct rdb_scratch *room, stru
 
 bool rdb_file_next(struct rdb_file *file, const struct rdb_scratch *room, struct rdb_entry *entry)
 {
-    *entry = (struct rdb_entry){.value.version = file->version};
+    *entry = (struct rdb_entry){.value = {.version = file->version, .source = file->in.source}};
     if (file->wrong != NULL) return false;
     do {
-        entry->value.code = reader_u8(&file->in);
+        entry->value.code = rdb_input_u8(&file->in);
     } while (!file->in.bad && read_opcode(file, entry->value.code, room, entry));
     if (file->is_aof) return false;
     if (entry->value.code != OPCODE_EOF) {
         read_key(file, room, entry);
-    } else if (file->version >= RDB_VERSION_CHECKSUM) {
-        file->checksum = reader_u64(&file->in);
+    } else if (file->version >= VERSION_CHECKSUM) {
+        file->checksum = rdb_input_u64(&file->in);
     }
     if (file->in.bad) file->wrong = "it is truncated or corrupt";
     if (file->wrong == NULL && entry->value.code == OPCODE_EOF) check_trailer(file);

@@ -30,7 +30,7 @@ void rdb_function_begin(struct rdb_functions *functions, struct slice payload)
     if (!rdb_version_is_known(get_u16(footer)) ||
         rdb_checksum(slice_of(payload.data, payload.size - 8), &no_room) != get_u64(footer + 2))
         return;
-    functions->in = reader_of(slice_of(payload.data, payload.size - FOOTER_SIZE));
+    functions->in = rdb_input_of(NULL, slice_of(payload.data, payload.size - FOOTER_SIZE));
     functions->error = NULL;
 }
 
@@ -38,7 +38,7 @@ bool rdb_function_next(struct rdb_functions *functions, const struct rdb_scratch
                        struct slice *code)
 {
     if (functions->error != NULL || functions->in.at == functions->in.end) return false;
-    const uint8_t kind = reader_u8(&functions->in);
+    const uint8_t kind = rdb_input_u8(&functions->in);
     if (kind != CODE_FUNCTION) {
         functions->error = kind == CODE_FUNCTION_PRE_GA ? "ERR Pre-GA function format not supported"
                                                         : "ERR given type is not a function";

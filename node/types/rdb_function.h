@@ -9,7 +9,7 @@ void rdb_function_write(struct buf *out, struct slice code);
 void rdb_function_seal(struct buf *out);
 
 struct rdb_functions {
-    struct reader in;
+    struct rdb_input in;
     const char *error; /* The error reply; NULL: no error so far. */
     char digits[RDB_DIGITS_SIZE];
 };

@@ -20,8 +20,6 @@
 #include "node/types/rdb.h"
 #include "storage/base/limits.h"
 
-#define RDB_STEP_SIZE (64u * KIB) /* Bytes per step of long work. */
-
 enum { RDB_LENGTH_14 = 0x40, RDB_LENGTH_32 = 0x80, RDB_LENGTH_64 };
 enum { RDB_STRING_INT = 0xC0, RDB_STRING_LZF = 0xC3 };
 /* These values replace a score's size. */
@@ -54,16 +52,23 @@ static inline void rdb_work(const struct rdb_scratch *room, uint64_t size)
     if (room->work != NULL) room->work(room->context, size);
 }
 
-uint64_t rdb_length(struct reader *in);
+uint64_t rdb_length(struct rdb_input *in);
 /* Consumes the kind of the next part of a module's data. Any other than @kind makes @in bad. */
-void rdb_expect_part(struct reader *in, uint64_t kind);
+void rdb_expect_part(struct rdb_input *in, uint64_t kind);
 
 struct rdb_string {
-    uint8_t first; /* The string's first byte in the input. */
-    struct slice bytes;
+    uint8_t first;      /* The string's first byte in the input. */
+    struct slice bytes; /* A range of the source, until it is decoded. */
+    struct rdb_source *source;
     uint64_t size; /* Uncompressed size. */
 };
-struct rdb_string rdb_string_read(struct reader *in);
+
+static inline bool rdb_string_is_number(const struct rdb_string *string)
+{
+    return string->first >= RDB_STRING_INT && string->first < RDB_STRING_LZF;
+}
+
+struct rdb_string rdb_string_read(struct rdb_input *in);
 /* Appends one LZF run to @out, which has the capacity: literal bytes, or a back-reference that may overlap itself.
  * False if the run is malformed, or if @out would exceed @size. */
 bool rdb_lzf_run(struct reader *in, struct buf *out, uint64_t size);

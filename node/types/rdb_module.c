@@ -6,7 +6,7 @@ void rdb_module_init(struct rdb_module *module, struct slice data)
 {
     static const char letters[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    *module = (struct rdb_module){.reader = reader_of(data)};
+    *module = (struct rdb_module){.reader = rdb_input_of(NULL, data)};
     const uint64_t id = rdb_length(&module->reader);
     module->version = (uint32_t)(id % RDB_MODULE_VERSIONS);
     for (uint32_t i = 0; i < RDB_MODULE_NAME_SIZE; i++)
@@ -29,14 +29,14 @@ double rdb_module_double(struct rdb_module *module)
 {
     double number = 0;
     rdb_expect_part(&module->reader, RDB_MODULE_DOUBLE);
-    memcpy(&number, &(uint64_t){reader_u64(&module->reader)}, sizeof number);
+    memcpy(&number, &(uint64_t){rdb_input_u64(&module->reader)}, sizeof number);
     return number;
 }
 
 struct slice rdb_module_string(struct rdb_module *module)
 {
     char digits[RDB_DIGITS_SIZE];
-    struct reader *in = &module->reader;
+    struct rdb_input *in = &module->reader;
     struct buf decompressed = {0};
     rdb_expect_part(in, RDB_MODULE_STRING);
     struct rdb_string string = rdb_string_read(in);
@@ -50,7 +50,7 @@ struct slice rdb_module_string(struct rdb_module *module)
 
 bool rdb_module_is_at_end(const struct rdb_module *module)
 {
-    struct reader in = module->reader;
+    struct rdb_input in = module->reader;
     rdb_expect_part(&in, RDB_MODULE_EOF);
     return !in.bad;
 }

@@ -3,13 +3,14 @@
 #define KV_TYPES_RDB_MODULE_H
 
 #include "node/server/util/arena.h"
+#include "node/types/rdb_input.h"
 
 #define RDB_MODULE_NAME_SIZE 9u
 
 struct rdb_module {
     char name[RDB_MODULE_NAME_SIZE + 1]; /* Of the module type. */
     uint32_t version;                    /* Of its encoding. */
-    struct reader reader;                /* Reading a part of another kind makes it bad. */
+    struct rdb_input reader;             /* Reading a part of another kind makes it bad. */
     struct arena arena;
 };
 

@@ -66,7 +66,7 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
     static const struct rdb_format valkey_hash = PLAIN(KEY_HASH, "", "nve");
     static const struct rdb_format json = PACKED(KEY_JSON, "lm", RDB_PACK_NONE, "j");
     if (value->code == CODE_MODULE && value->body.size > 0) {
-        struct reader in = reader_of(value->body);
+        struct rdb_input in = rdb_input_of(value->source, value->body);
         const uint64_t id = rdb_length(&in);
         if (id >= RDB_JSON_ID_V2 && id <= RDB_JSON_ID_V4) return &json;
         if (id / RDB_MODULE_VERSIONS == RDB_JSON_ID_V2 / RDB_MODULE_VERSIONS) return &unknown_json;
@@ -79,7 +79,7 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
 
 const char *rdb_unsupported_name(const struct rdb_reader *reader, char text[RDB_NAME_SIZE])
 {
-    struct reader in = reader->in;
+    struct rdb_input in = reader->in;
     if (reader->format != &unknown_json) return reader->format->foreign;
     (void)snprintf(text, RDB_NAME_SIZE, "%s in encoding version %u", unknown_json.foreign,
                    (uint32_t)(rdb_length(&in) % RDB_MODULE_VERSIONS));
@@ -93,39 +93,34 @@ bool rdb_is_unknown_json(const struct rdb_value *value)
 
 /* ---- lengths and strings -------------------------------------------------------------------------------- */
 
-static uint64_t length_from(struct reader *in, uint8_t first)
+static uint64_t length_from(struct rdb_input *in, uint8_t first)
 {
     if (first < RDB_LENGTH_14) return first;
-    if (first < RDB_LENGTH_32) return (first & 0x3Fu) << 8 | reader_u8(in);
-    if (first == RDB_LENGTH_32) return __builtin_bswap32(reader_u32(in));
-    if (first == RDB_LENGTH_64) return __builtin_bswap64(reader_u64(in));
+    if (first < RDB_LENGTH_32) return (first & 0x3Fu) << 8 | rdb_input_u8(in);
+    if (first == RDB_LENGTH_32) return __builtin_bswap32(rdb_input_u32(in));
+    if (first == RDB_LENGTH_64) return __builtin_bswap64(rdb_input_u64(in));
     in->bad = true;
     return 0;
 }
 
-uint64_t rdb_length(struct reader *in)
+uint64_t rdb_length(struct rdb_input *in)
 {
-    return length_from(in, reader_u8(in));
+    return length_from(in, rdb_input_u8(in));
 }
 
-static bool is_number(uint8_t first)
+struct rdb_string rdb_string_read(struct rdb_input *in)
 {
-    return first >= RDB_STRING_INT && first < RDB_STRING_LZF;
-}
-
-struct rdb_string rdb_string_read(struct reader *in)
-{
-    struct rdb_string string = {.first = reader_u8(in)};
+    struct rdb_string string = {.first = rdb_input_u8(in), .source = in->source};
     uint64_t size = 0;
     if (string.first == RDB_STRING_LZF) {
         size = rdb_length(in);
         string.size = rdb_length(in);
-    } else if (is_number(string.first)) {
+    } else if (rdb_string_is_number(&string)) {
         size = 1u << (string.first - RDB_STRING_INT);
     } else {
         size = length_from(in, string.first);
     }
-    string.bytes = reader_bytes(in, size);
+    string.bytes = rdb_input_skip(in, size);
     return string;
 }
 
@@ -159,7 +154,7 @@ bool rdb_lzf_run(struct reader *in, struct buf *out, uint64_t size)
 static bool lzf_decompress(const struct rdb_string *string, const struct rdb_scratch *room,
                            struct buf *out)
 {
-    struct reader in = reader_of(string->bytes);
+    struct reader in = reader_of(rdb_view(string->source, string->bytes));
     uint64_t reported_size = 0;
     out->size = 0;
     (void)buf_reserve_exact(out, string->size + 1);
@@ -175,8 +170,14 @@ static bool lzf_decompress(const struct rdb_string *string, const struct rdb_scr
 enum rdb_status rdb_string_decode(struct rdb_string *string, const struct rdb_scratch *room,
                                   struct buf *buf, char digits[RDB_DIGITS_SIZE])
 {
-    if (is_number(string->first)) string->bytes = rdb_pack_number(string->bytes, digits);
-    if (string->first != RDB_STRING_LZF) return RDB_OK;
+    if (rdb_string_is_number(string)) {
+        string->bytes = rdb_pack_number(rdb_view(string->source, string->bytes), digits);
+        return RDB_OK;
+    }
+    if (string->first != RDB_STRING_LZF) {
+        string->bytes = rdb_load(string->source, string->bytes, buf);
+        return RDB_OK;
+    }
     if (string->size > string->bytes.size * RDB_LZF_RATIO_MAX) return RDB_BAD;
     if (string->size > room->size_max) return RDB_TOO_LONG;
     if (!lzf_decompress(string, room, buf)) return RDB_BAD;
@@ -198,7 +199,7 @@ struct slice rdb_read_string(struct rdb_reader *reader, struct buf *buf, char *d
 {
     struct rdb_string string = rdb_string_read(&reader->in);
     if (rdb_is_ok(reader)) reader->status = rdb_string_decode(&string, reader->room, buf, digits);
-    return string.bytes;
+    return reader->status == RDB_OK ? string.bytes : slice_text("");
 }
 
 static double score_of(struct slice text)
@@ -207,15 +208,15 @@ static double score_of(struct slice text)
     return score_parse(text, &score) ? score : (double)NAN;
 }
 
-static double read_score(struct reader *in)
+static double read_score(struct rdb_input *in)
 {
-    const uint8_t size = reader_u8(in);
-    if (size < RDB_SCORE_NAN) return score_of(reader_bytes(in, size));
+    const uint8_t size = rdb_input_u8(in);
+    if (size < RDB_SCORE_NAN) return score_of(rdb_input_bytes(in, size));
     if (size == RDB_SCORE_NAN) return (double)NAN;
     return size == RDB_SCORE_HIGHEST ? HUGE_VAL : -HUGE_VAL;
 }
 
-void rdb_expect_part(struct reader *in, uint64_t kind)
+void rdb_expect_part(struct rdb_input *in, uint64_t kind)
 {
     if (rdb_length(in) != kind) in->bad = true;
 }
@@ -231,7 +232,7 @@ static struct slice read_cbor(struct rdb_reader *reader, char *digits)
 /* In version 2, a flag follows the text. If it is set, two strings describe an index, which is dropped. */
 static struct slice read_json(struct rdb_reader *reader, char *digits)
 {
-    struct reader *in = &reader->in;
+    struct rdb_input *in = &reader->in;
     const uint64_t id = rdb_length(in);
     rdb_expect_part(in, RDB_MODULE_STRING);
     const struct slice text = id == RDB_JSON_ID_V4
@@ -257,7 +258,7 @@ static void read_plain(struct rdb_reader *reader, char part, char *digits, struc
     case 'j': element->value = read_json(reader, digits); break;
     case 't': element->score = read_score(&reader->in); break;
     case 'f':
-        number = reader_u64(&reader->in);
+        number = rdb_input_u64(&reader->in);
         memcpy(&element->score, &number, sizeof number);
         break;
     case 'r':
@@ -265,7 +266,7 @@ static void read_plain(struct rdb_reader *reader, char part, char *digits, struc
         if (number != 0) element->expiry_ms = reader->base_ms + number - 1;
         break;
     default:
-        number = reader_u64(&reader->in);
+        number = rdb_input_u64(&reader->in);
         if (number != UINT64_MAX) element->expiry_ms = number != 0 ? number : 1;
     }
 }
@@ -288,13 +289,15 @@ void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
                     const struct rdb_scratch *room)
 {
     const struct rdb_format *format = rdb_format_of(value);
-    *reader = (struct rdb_reader){
-        .type = format->type, .room = room, .format = format, .in = reader_of(value->body)};
+    *reader = (struct rdb_reader){.type = format->type,
+                                  .room = room,
+                                  .format = format,
+                                  .in = rdb_input_of(value->source, value->body)};
     if (format->element == NULL) {
         reader->status = format->foreign != NULL ? RDB_UNSUPPORTED : RDB_BAD;
         return;
     }
-    reader->base_ms = format->body[0] == '8' ? reader_u64(&reader->in) : 1;
+    reader->base_ms = format->body[0] == '8' ? rdb_input_u64(&reader->in) : 1;
     reader->left = strchr(format->body, '(') != NULL ? rdb_length(&reader->in) : 1;
 }
 

@@ -7,7 +7,8 @@
 #define LZF_LONG_MATCH_MIN 9u /* The shortest back-reference that takes three bytes. */
 #define LZF_LONG_MATCH_TAG 0xE0u
 #define LZF_WINDOW_SIZE (8u * KIB)
-#define HOLE_SIZE_MIN 16u /* Fewer zeros are written as literals. */
+#define LZF_RUN_SIZE_MAX 33u /* Of its input. No run takes more than twice its output. */
+#define HOLE_SIZE_MIN 16u    /* Fewer zeros are written as literals. */
 /* Producing a byte of a hole is about this much cheaper than decoding a byte of input. */
 #define HOLE_WORK_DIVISOR 16u
 
@@ -71,11 +72,12 @@ struct rdb_sparse_reader rdb_sparse_open(struct rdb_reader *reader)
     if (string.is_compressed) {
         reader->room->value->size = 0;
         if (stored.size > stored.bytes.size * RDB_LZF_RATIO_MAX) reader->status = RDB_BAD;
-    } else {
+    } else if (rdb_string_is_number(&stored)) {
         reader->status = rdb_string_decode(&stored, reader->room, NULL, reader->digits[0]);
+        stored.source = NULL;
     }
     string.size = string.is_compressed ? stored.size : stored.bytes.size;
-    string.in = reader_of(stored.bytes);
+    string.in = rdb_input_of(stored.source, stored.bytes);
     if (reader->status == RDB_OK && string.size > STRING_SIZE_MAX + STRING_OVERHANG_SIZE)
         reader->status = RDB_TOO_LONG;
     return string;
@@ -91,12 +93,16 @@ static struct slice decompress_step(struct rdb_sparse_reader *string, uint64_t s
     if (dropped_size > 0) buf_shift(window, dropped_size);
     string->window_offset += dropped_size;
 
+    const struct slice runs = rdb_view_prefix(string->in.source, rdb_input_rest(&string->in),
+                                              2 * size + LZF_RUN_SIZE_MAX);
+    struct reader in = reader_of(runs);
     (void)buf_reserve(window, size + LZF_MATCH_MAX);
     while (window->size < kept_size + size) {
-        if (rdb_lzf_run(&string->in, window, string->size - string->window_offset)) continue;
+        if (rdb_lzf_run(&in, window, string->size - string->window_offset)) continue;
         string->reader->status = RDB_BAD;
         return (struct slice){0};
     }
+    string->in.at += runs.size - (uint64_t)(in.end - in.at);
     return slice_of(window->data + kept_size, size);
 }
 
@@ -110,8 +116,10 @@ bool rdb_sparse_read(struct rdb_sparse_reader *string, struct rdb_extent *extent
             if (begin != string->in.end) reader->status = RDB_BAD;
             return false;
         }
-        string->rest.bytes = string->is_compressed ? decompress_step(string, size)
-                                                   : reader_bytes(&string->in, size);
+        string->rest.bytes = string->is_compressed
+                                 ? decompress_step(string, size)
+                                 : rdb_load(string->in.source, rdb_input_skip(&string->in, size),
+                                            reader->room->value);
         rdb_work(reader->room, (uint64_t)(string->in.at - begin) + size / HOLE_WORK_DIVISOR);
     }
     return reader->status == RDB_OK;

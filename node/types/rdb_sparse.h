@@ -26,7 +26,7 @@ struct rdb_sparse_reader {
     struct rdb_reader *reader;
     uint64_t size; /* Of the string. */
     bool is_compressed;
-    struct reader in;
+    struct rdb_input in;
     uint64_t window_offset; /* Where rdb_scratch.value begins in the string. */
     struct rdb_extent rest; /* Decoded, but not returned yet. */
 };

@@ -32,16 +32,16 @@ bool rdb_stream_is_old(const struct rdb_reader *reader)
     return reader->format->stream_encoding == RDB_STREAM_5_0;
 }
 
-static struct stream_id read_id(struct reader *in)
+static struct stream_id read_id(struct rdb_input *in)
 {
     const uint64_t ms = rdb_length(in);
     return (struct stream_id){ms, rdb_length(in)};
 }
 
-static struct stream_id read_raw_id(struct reader *in)
+static struct stream_id read_raw_id(struct rdb_input *in)
 {
-    const uint64_t ms = __builtin_bswap64(reader_u64(in));
-    return (struct stream_id){ms, __builtin_bswap64(reader_u64(in))};
+    const uint64_t ms = __builtin_bswap64(rdb_input_u64(in));
+    return (struct stream_id){ms, __builtin_bswap64(rdb_input_u64(in))};
 }
 
 static struct slice read_name(struct rdb_reader *reader)
@@ -62,7 +62,7 @@ static uint64_t pack_number(struct rdb_reader *reader)
 static void begin_pack(struct rdb_stream *stream)
 {
     struct rdb_reader *reader = stream->reader;
-    struct reader base = reader_of(read_name(reader));
+    struct rdb_input base = rdb_input_of(NULL, read_name(reader));
     reader->left--;
     if (!rdb_is_ok(reader)) return;
     stream->base = read_raw_id(&base);
@@ -126,7 +126,7 @@ static bool read_entry(struct rdb_stream *stream, struct rdb_stream_item *item)
 
 static bool read_head(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    struct reader *in = &stream->reader->in;
+    struct rdb_input *in = &stream->reader->in;
     const uint64_t count = rdb_length(in);
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_HEAD, .id = read_id(in), .count = count};
     if (stream->reader->format->stream_encoding >= RDB_STREAM_7_0) {
@@ -135,7 +135,7 @@ static bool read_head(struct rdb_stream *stream, struct rdb_stream_item *item)
         item->count = rdb_length(in);
     }
     stream->has_head = true;
-    stream->groups = slice_of(in->at, (uint64_t)(in->end - in->at));
+    stream->groups = rdb_input_rest(in);
     stream->groups_left = rdb_length(in);
     if (count != stream->entry_count || item->count > INT64_MAX ||
         stream_id_compare(item->id, stream->top) < 0)
@@ -148,7 +148,7 @@ static bool read_head(struct rdb_stream *stream, struct rdb_stream_item *item)
 static bool read_group(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     struct rdb_reader *reader = stream->reader;
-    struct reader *in = &reader->in;
+    struct rdb_input *in = &reader->in;
     struct stream_id before = {0};
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_GROUP, .bytes = read_name(reader)};
     item->id = read_id(in);
@@ -161,7 +161,7 @@ static bool read_group(struct rdb_stream *stream, struct rdb_stream_item *item)
     stream->unowned_count = rdb_length(in);
     for (uint64_t i = 0; i < stream->unowned_count && rdb_is_ok(reader); i++) {
         struct pending_entry pending = {.id = read_raw_id(in)};
-        pending.time_ms = (int64_t)reader_u64(in);
+        pending.time_ms = (int64_t)rdb_input_u64(in);
         pending.count = rdb_length(in);
         if (i > 0 && stream_id_compare(pending.id, before) <= 0) return fail(stream, RDB_BAD);
         before = pending.id;
@@ -174,12 +174,12 @@ static bool read_group(struct rdb_stream *stream, struct rdb_stream_item *item)
 
 static bool read_consumer(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    struct reader *in = &stream->reader->in;
+    struct rdb_input *in = &stream->reader->in;
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_CONSUMER,
                                      .bytes = read_name(stream->reader)};
-    item->time_ms = (int64_t)reader_u64(in);
+    item->time_ms = (int64_t)rdb_input_u64(in);
     item->active_ms = stream->reader->format->stream_encoding >= RDB_STREAM_7_2
-                          ? (int64_t)reader_u64(in)
+                          ? (int64_t)rdb_input_u64(in)
                           : item->time_ms;
     stream->consumers_left--;
     stream->owned_left = rdb_length(in);
@@ -224,7 +224,7 @@ static void end_group(struct rdb_stream *stream)
 
 static bool read_settings(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    struct reader *in = &stream->reader->in;
+    struct rdb_input *in = &stream->reader->in;
     struct stream_settings settings = {.duration_s = rdb_length(in)};
     settings.record_max = rdb_length(in);
     stream->has_settings = true;
@@ -297,7 +297,7 @@ void rdb_stream_put_groups(const struct rdb_reader *reader, struct slice groups,
 {
     const uint64_t zeros = rdb_stream_is_old(reader) ? 4 : 9;
     memset(buf_extend(out, zeros), 0, zeros);
-    buf_append(out, groups.data, groups.size);
+    rdb_append(out, reader->in.source, groups);
 }
 
 /* ---- writing --------------------------------------------------------------------------------------------- */

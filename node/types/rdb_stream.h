@@ -59,7 +59,7 @@ struct rdb_stream {
     uint64_t entry_count;
     struct stream_id top;
     /* After the head. */
-    struct slice groups; /* All bytes after the head. */
+    struct slice groups; /* The range after the head. */
     uint64_t groups_left, consumers_left, owned_left, released_left, unowned_count;
     uint64_t producers_left, records_left;
 };

@@ -1,12 +1,15 @@
-/* fuzz_rdb.c - any bytes as an RDB file, and as code and body of a payload. What is read is written, and read again. */
+/* fuzz_rdb.c - any bytes as an RDB file, and as code and body of a payload. What is read is written, and read again.
+ * The bytes read the same from a source as from memory. */
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/mman.h>
 
 #include "node/types/rdb_function.h"
 #include "node/types/rdb_sparse.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
+#include "storage/base/list.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -147,6 +150,101 @@ static void check_value(const struct rdb_value *value, const struct rdb_scratch 
     buf_close(&out);
 }
 
+static struct rdb_value value_of(struct rdb_source *source, struct slice range)
+{
+    struct rdb_input in = rdb_input_of(source, range);
+    const uint8_t first = rdb_input_u8(&in);
+    return (struct rdb_value){first & 0x7F, first < 0x80 ? 6 : RDB_VERSION_VALKEY,
+                              rdb_input_rest(&in), source};
+}
+
+/* Its addresses are inaccessible, and each view destroys the previous one. */
+struct strict_source {
+    struct rdb_source source;
+    const uint8_t *data;
+    uint8_t *addresses;
+    struct buf view;
+};
+
+static const uint8_t *strict_view(struct rdb_source *source, struct slice range)
+{
+    struct strict_source *strict = LIST_ITEM(source, struct strict_source, source);
+    buf_close(&strict->view);
+    return memcpy(buf_reserve_exact(&strict->view, range.size),
+                  strict->data + (range.data - strict->addresses), range.size);
+}
+
+static void trace_bytes(struct buf *trace, struct slice bytes)
+{
+    buf_u64(trace, hash64(bytes.data, bytes.size));
+}
+
+static void trace_stream(struct buf *trace, struct rdb_reader *reader)
+{
+    struct rdb_stream stream = {.reader = reader, .index = &(struct buf){0}};
+    for (struct rdb_stream_item item; rdb_stream_read(&stream, &item);) {
+        const uint64_t parts[] = {item.kind, item.id.ms, item.id.sequence, item.count,
+                                  (uint64_t)item.time_ms};
+        buf_append(trace, parts, sizeof parts);
+        trace_bytes(trace, item.bytes);
+    }
+    if (reader->status == RDB_OK) rdb_stream_put_groups(reader, stream.groups, trace);
+    buf_close(stream.index);
+}
+
+static void trace_value(struct buf *trace, struct rdb_value value, const struct rdb_scratch *room)
+{
+    struct rdb_reader reader;
+    rdb_read_begin(&reader, &value, room);
+    if (reader.type == KEY_STREAM) trace_stream(trace, &reader);
+    for (struct element element; reader.type != KEY_STREAM && rdb_read(&reader, &element);) {
+        trace_bytes(trace, element.name);
+        trace_bytes(trace, element.value);
+        buf_u64(trace, element_score_order(element.score) ^ element.expiry_ms);
+    }
+    buf_u32(trace, reader.status);
+    if (reader.type != KEY_STRING) return;
+
+    rdb_read_begin(&reader, &value, room);
+    struct rdb_sparse_reader string = rdb_sparse_open(&reader);
+    for (struct rdb_extent extent; rdb_sparse_read(&string, &extent);)
+        trace_bytes(trace, extent.bytes);
+    buf_u32(trace, reader.status);
+}
+
+/* Records what the readers return for @range, as a file and as a value. */
+static struct buf trace_all(struct rdb_source *source, struct slice range,
+                            const struct rdb_scratch *room)
+{
+    struct buf trace = {0};
+    struct rdb_file file;
+    rdb_file_begin_range(&file, source, range);
+    file.functions = &trace;
+    for (struct rdb_entry entry; rdb_file_next(&file, room, &entry);) {
+        trace_bytes(&trace, entry.key);
+        buf_u64(&trace, entry.expiry_ms);
+        trace_value(&trace, entry.value, room);
+    }
+    if (file.wrong != NULL) buf_text(&trace, file.wrong);
+    buf_u64(&trace, rdb_checksum_range(source, range, room));
+    trace_value(&trace, value_of(source, range), room);
+    return trace;
+}
+
+static void check_source(struct slice bytes, const struct rdb_scratch *room)
+{
+    struct strict_source strict = {.source.view = strict_view, .data = bytes.data};
+    strict.addresses = mmap(NULL, bytes.size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    CHECK(strict.addresses != MAP_FAILED);
+    struct buf expected = trace_all(NULL, bytes, room);
+    struct buf found = trace_all(&strict.source, slice_of(strict.addresses, bytes.size), room);
+    CHECK(slice_equal(buf_slice(&expected), buf_slice(&found)));
+    CHECK(munmap(strict.addresses, bytes.size) == 0);
+    buf_close(&strict.view);
+    buf_close(&expected);
+    buf_close(&found);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf bufs[2] = {0};
@@ -157,7 +255,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf collected = {0};
     file.functions = &collected;
     while (rdb_file_next(&file, &room, &entry)) check_value(&entry.value, &room, true);
-    struct rdb_functions functions = {.in = reader_of(buf_slice(&collected))};
+    struct rdb_functions functions = {.in = rdb_input_of(NULL, buf_slice(&collected))};
     for (struct slice code; rdb_function_next(&functions, &room, &code);)
         CHECK(rdb_function_name(code).size <= code.size);
     buf_close(&collected);
@@ -165,9 +263,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     /* Only the EOF mark of replication may follow. */
     if (file.wrong == NULL && file.in.at != file.in.end) CHECK(file.in.end - file.in.at == 40);
     if (size > 0) {
-        const struct rdb_value value = {.code = data[0] & 0x7F,
-                                        .version = data[0] < 0x80 ? 6 : RDB_VERSION_VALKEY,
-                                        .body = slice_of(data + 1, size - 1)};
+        const struct rdb_value value = value_of(NULL, slice_of(data, size));
+        check_source(slice_of(data, size), &room);
         check_value(&value, &room, false);
     }
     buf_close(&bufs[0]);

@@ -229,7 +229,7 @@ TEST(rdb, the_libraries_of_a_file_are_collected_and_named)
                                           "\365\014#!lua\nname=c" FILE_REST));
     file.functions = &collected;
     assert_true(rdb_file_next(&file, &room, &entry));
-    struct rdb_functions functions = {.in = reader_of(buf_slice(&collected))};
+    struct rdb_functions functions = {.in = rdb_input_of(NULL, buf_slice(&collected))};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         assert_true(rdb_function_next(&functions, &room, &code));
         assert_true(slice_equal(rdb_function_name(code), slice_text(names[i])));

@@ -79,10 +79,15 @@ static void remove_stale_stores(void)
     (void)closedir(root);
 }
 
-static void on_signal(int number)
+void temporary_store_abandon_all(void)
 {
     for (const struct temporary_store *store = stores; store != NULL; store = store->next)
         remove_store(AT_FDCWD, store->path, store->lock);
+}
+
+static void on_signal(int number)
+{
+    temporary_store_abandon_all();
     (void)signal(number, SIG_DFL);
     (void)raise(number);
 }

@@ -19,5 +19,7 @@ const char *temporary_root(void);
  * removed by a terminating signal for which the caller has no handler. @store must not move. */
 enum err temporary_store_create(struct temporary_store *store, char *message);
 void temporary_store_remove(struct temporary_store *store);
+/* Removes all directories of a process that is about to end. Async-signal-safe. */
+void temporary_store_abandon_all(void);
 
 #endif

@@ -16,7 +16,7 @@
 
 #include "client/kvctl/backup/age.h"
 #include "client/kvctl/backup/temporary.h"
-#include "client/kvctl/copy/rdb_cursor.h"
+#include "client/kvctl/copy/spill.h"
 #include "client/kvctl/copy/target_index.h"
 #include "client/kvctl/copy/mirror.h"
 #include "node/types/rdb_function.h"
@@ -27,27 +27,24 @@
 #define CHUNK_SIZE (64u * KIB)
 #define POLL_MS 100
 
-struct extent {
-    uint64_t offset, size;
-};
-
 struct input {
     struct ctl_import *import;
     const struct ctl_args *args;
     const char *path;
-    struct rdb_input rdb;
-    bool is_open;
+    struct spill spill;       /* The copy of a pipe. */
+    struct rdb_source *spool; /* Reads that copy; NULL for a regular file. */
+    uint8_t *bytes;           /* The start of the range. */
+    uint64_t size;
     uint64_t read_size; /* bytes read so far, including rereads */
     bool is_verified;
     struct rdb_scratch room; /* for keys */
     struct buf functions;    /* as in rdb_file.functions */
-    struct buf module_data;  /* a struct extent for each item of rdb_file.module_data */
+    struct buf module_data;  /* likewise */
     struct target target;
     struct copy copy;
-    struct rdb_cursor lookup; /* Reads keys that the walk has passed. */
-    struct rdb_cursor cursor; /* The state of the walk. */
-    struct rdb_entry entry;   /* Its last key. */
-    uint64_t entry_offset;    /* Where the reading of that key began; 0: there is none. */
+    struct rdb_file file;   /* The state of the walk. */
+    struct rdb_entry entry; /* Its last key. */
+    uint64_t entry_offset;  /* Where the reading of that key began. */
     struct keydir
         *names[SPACE_DATABASES]; /* With --prune: the selected keys, by target database. */
     bool has_names;
@@ -59,12 +56,10 @@ static void on_read(void *context, uint64_t size)
     const uint64_t before = source->read_size;
     source->read_size += size;
     if (source->read_size / RESIDENT_SIZE == before / RESIDENT_SIZE) return;
-    if (source->rdb.spool == NULL)
-        (void)madvise(source->rdb.mapping, source->rdb.size,
-                      MADV_DONTNEED); /* A failure is harmless. */
+    if (source->spool == NULL)
+        (void)madvise(source->bytes, source->size, MADV_DONTNEED); /* A failure is harmless. */
     if (source->is_verified) return;
-    if (source->read_size / 2 <= source->rdb.size)
-        ctl_progress_show(&source->import->progress, source->read_size / 2, source->rdb.size);
+    ctl_progress_show(&source->import->progress, source->read_size / 2, source->size);
 }
 
 /* ---- rejected input -------------------------------------------------------------------------- */
@@ -152,17 +147,18 @@ static void import_piped_backup(struct input *source, int fd, struct slice consu
     (void)close(saved);
 }
 
-static void open_rdb(struct input *source, int fd)
+static void map(struct input *source, int fd)
 {
     if (!ctl_import_accepts(source->import, source->args, CTL_IMPORT_RDB)) return;
-    if (source->rdb.size == 0) {
+    if (source->size == 0) {
         reject_path(source, "it is empty");
         return;
     }
-    if (source->rdb.spool == NULL)
-        source->rdb.mapping = mmap(NULL, source->rdb.size, PROT_READ, MAP_PRIVATE, fd, 0);
-    source->is_open = source->rdb.mapping != MAP_FAILED;
-    if (!source->is_open) reject_path(source, strerror(errno));
+    source->bytes = source->spool != NULL ? spill_finish(&source->spill)
+                                          : mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (source->bytes != NULL && source->bytes != MAP_FAILED) return;
+    source->bytes = NULL;
+    reject_path(source, strerror(errno));
 }
 
 /* Fills @chunk, unless the input ends or a signal arrives first. Returns the number of bytes read. */
@@ -184,13 +180,13 @@ static uint64_t read_chunk(struct input *source, int fd, uint8_t chunk[CHUNK_SIZ
 static bool spool(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE], uint64_t size)
 {
     for (; size > 0; size = read_chunk(source, fd, chunk)) {
-        source->rdb.size += size;
-        if (!temporary_file_append(source->rdb.spool, slice_of(chunk, size))) return false;
+        source->size += size;
+        if (!spill_append(&source->spill, slice_of(chunk, size))) return false;
     }
     return true;
 }
 
-static void open_pipe(struct input *source, int fd)
+static void map_pipe(struct input *source, int fd)
 {
     uint8_t chunk[CHUNK_SIZE];
     struct rdb_file file;
@@ -202,19 +198,19 @@ static void open_pipe(struct input *source, int fd)
     }
     rdb_file_begin(&file, start);
     if (start.size > 0 && file.wrong != NULL) reject_content(source, &file, 0);
-    source->rdb.spool = temporary_file_create(temporary_root());
-    if (source->rdb.spool == NULL || !spool(source, fd, chunk, start.size)) {
+    source->spool = &source->spill.source;
+    if (!spool(source, fd, chunk, start.size)) {
         ctl_import_fail(source->import, CTL_REFUSED, "file",
                         "%s: cannot store it in %s: %s; set TMPDIR to a writable directory with "
                         "space for the whole file",
                         source->path, temporary_root(), strerror(errno));
     } else {
-        open_rdb(source, -1);
+        map(source, -1);
     }
-    if (!source->is_open) temporary_file_destroy(source->rdb.spool);
+    if (source->bytes == NULL) spill_close(&source->spill);
 }
 
-/* Sets source.is_open for an RDB file. Imports a backup or an archive at once. */
+/* Sets source.bytes for an RDB file. Imports a backup or an archive at once. */
 static void open_source(struct input *source, const char *path)
 {
     struct stat status;
@@ -230,10 +226,10 @@ static void open_source(struct input *source, const char *path)
     } else if (aof_part_of(path) != NULL) {
         reject_aof(source, aof_part_of(path));
     } else if (S_ISREG(status.st_mode)) {
-        source->rdb.size = (uint64_t)status.st_size;
-        open_rdb(source, fd);
+        source->size = (uint64_t)status.st_size;
+        map(source, fd);
     } else if (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)) {
-        open_pipe(source, fd);
+        map_pipe(source, fd);
     } else {
         reject_path(source, "it is neither a regular file nor a pipe");
     }
@@ -242,66 +238,37 @@ static void open_source(struct input *source, const char *path)
 
 /* ---- importing ------------------------------------------------------------------------------- */
 
-/* Fails the import if a read of the temporary file has failed. */
-static bool is_readable(struct input *source)
+static uint64_t offset_of(const struct input *source, const struct rdb_file *file)
 {
-    if (source->rdb.error == OK) return true;
-    ctl_import_fail(source->import, CTL_REFUSED, "file",
-                    "%s: cannot read its copy in %s: %s; set TMPDIR to a directory on another disk",
-                    source->path, temporary_root(), err_name(source->rdb.error));
-    return false;
-}
-
-static void fail_reread(struct input *source)
-{
-    if (!is_readable(source)) return;
-    ctl_import_fail(source->import, CTL_REFUSED, "file", "%s changed during the import",
-                    source->path);
-}
-
-/* Reads the next key, and records where the data of modules before it is. */
-static bool verify_next(struct input *source, struct rdb_entry *entry)
-{
-    struct rdb_cursor *cursor = &source->cursor;
-    struct buf found = {0};
-    cursor->file.module_data = &found;
-    const bool has_entry = rdb_cursor_next(cursor, &source->room, entry);
-    cursor->file.module_data = NULL;
-    const struct slice *data = (const void *)found.data;
-    for (uint64_t i = 0; i < found.size / sizeof *data; i++) {
-        const struct extent extent = {rdb_cursor_offset_of(cursor, data[i].data), data[i].size};
-        buf_append(&source->module_data, &extent, sizeof extent);
-    }
-    buf_close(&found);
-    return has_entry;
+    return (uint64_t)(file->in.at - source->bytes);
 }
 
 /* Returns the checksum, which identifies the file. */
 static uint64_t verify(struct input *source)
 {
     struct ctl_import *import = source->import;
-    struct rdb_cursor *cursor = &source->cursor;
-    struct rdb_file *file = &cursor->file;
+    struct rdb_file file;
     struct rdb_entry entry;
     uint64_t valid_size = 0;
     uint64_t sum = 0;
-    rdb_cursor_begin(cursor, &source->rdb);
-    file->functions = &source->functions;
-    while (verify_next(source, &entry)) {
+    rdb_file_begin_range(&file, source->spool, slice_of(source->bytes, source->size));
+    file.functions = &source->functions;
+    file.module_data = &source->module_data;
+    while (rdb_file_next(&file, &source->room, &entry)) {
         if (!ctl_import_is_running(import)) return 0;
         on_read(source, entry.key.size);
-        valid_size = cursor->offset;
+        valid_size = offset_of(source, &file);
     }
-    if (file->wrong == NULL) {
-        sum = rdb_cursor_checksum(cursor, cursor->offset - sizeof sum, &source->room);
-        if (file->checksum != 0 && file->checksum != sum) file->wrong = "its checksum is wrong";
+    if (file.wrong == NULL) {
+        const uint64_t size = offset_of(source, &file) - sizeof sum;
+        sum = rdb_checksum_range(source->spool, slice_of(source->bytes, size), &source->room);
+        if (file.checksum != 0 && file.checksum != sum) file.wrong = "its checksum is wrong";
     }
-    if (!is_readable(source)) return 0;
-    if (file->wrong != NULL) {
-        reject_content(source, file, valid_size);
+    if (file.wrong != NULL) {
+        reject_content(source, &file, valid_size);
         return 0;
     }
-    if (file->checksum == 0) {
+    if (file.checksum == 0) {
         ctl_note(import->ctl, &import->progress,
                  "%s has no checksum, so a corrupt value would go unnoticed", source->path);
     }
@@ -311,7 +278,7 @@ static uint64_t verify(struct input *source)
 static void copy_libraries(struct input *source)
 {
     struct ctl_import *import = source->import;
-    struct rdb_functions functions = {.in = reader_of(buf_slice(&source->functions))};
+    struct rdb_functions functions = {.in = rdb_input_of(NULL, buf_slice(&source->functions))};
     struct buf libraries = {0};
     for (struct slice code; rdb_function_next(&functions, &import->room, &code);)
         ctl_import_add_library(&libraries, rdb_function_name(code), code);
@@ -345,12 +312,9 @@ static void read_module_data(struct ctl_import *import, struct slice data, struc
 static void copy_indexes(struct input *source)
 {
     struct buf indexes = {0};
-    const struct extent *extents = (const void *)source->module_data.data;
-    for (uint64_t i = 0; i < source->module_data.size / sizeof *extents; i++) {
-        const struct slice data = rdb_cursor_read(&source->cursor, extents[i].offset,
-                                                  extents[i].size);
-        if (is_readable(source)) read_module_data(source->import, data, &indexes);
-    }
+    const struct slice *data = (const void *)source->module_data.data;
+    for (uint64_t i = 0; i < source->module_data.size / sizeof *data; i++)
+        read_module_data(source->import, rdb_view(source->spool, data[i]), &indexes);
     ctl_import_indexes(source->import, &indexes);
     buf_close(&indexes);
 }
@@ -374,14 +338,15 @@ static void walk(struct copy *copy, const char *activity)
 {
     struct input *source = LIST_ITEM(copy, struct input, copy);
     struct ctl_import *import = source->import;
-    const struct rdb_file *file = &source->cursor.file;
+    struct rdb_file *file = &source->file;
     ctl_progress_end(&import->progress);
     ctl_progress_begin(&import->progress, import->ctl, activity);
-    rdb_cursor_begin(&source->cursor, &source->rdb);
-    rdb_cursor_begin(&source->lookup, &source->rdb);
+    rdb_file_begin_range(file, source->spool, slice_of(source->bytes, source->size));
     for (uint64_t count = 0; target_is_ok(&source->target); count++) {
-        const uint64_t offset = source->cursor.offset;
-        if (!rdb_cursor_next(&source->cursor, &source->room, &source->entry)) break;
+        const uint64_t offset = offset_of(source, file);
+        struct rdb_entry entry;
+        if (!rdb_file_next(file, &source->room, &entry)) break;
+        source->entry = entry;
         const struct verifier_key key = {.database = ctl_import_target(import, file->database),
                                          .key = source->entry.key,
                                          .size = source->entry.value.body.size,
@@ -389,14 +354,14 @@ static void walk(struct copy *copy, const char *activity)
         source->entry_offset = offset;
         on_read(source, key.key.size);
         if (count % 64 == 0 || key.size > KIB)
-            ctl_progress_show(&import->progress, offset, source->rdb.size);
+            ctl_progress_show(&import->progress, offset, source->size);
         if (!ctl_import_includes(import, file->database, key.key)) continue;
         if (copy->prunes && !source->has_names) remember_name(source, &key);
         copy_visit(copy, &key);
     }
     source->has_names = true;
-    source->entry_offset = 0;
-    if (file->wrong != NULL) fail_reread(source);
+    if (file->wrong != NULL)
+        ctl_import_fail(import, CTL_REFUSED, "file", "%s changed during the import", source->path);
 }
 
 static bool load(struct copy *copy, const struct verifier_key *key, struct rdb_entry *entry)
@@ -404,9 +369,13 @@ static bool load(struct copy *copy, const struct verifier_key *key, struct rdb_e
     struct input *source = LIST_ITEM(copy, struct input, copy);
     *entry = source->entry;
     if (key->tag != source->entry_offset) {
-        source->lookup.offset = key->tag;
-        if (!rdb_cursor_next(&source->lookup, &source->room, entry)) {
-            fail_reread(source);
+        struct rdb_file file = {
+            .in = rdb_input_of(source->spool,
+                               slice_of(source->bytes + key->tag, source->size - key->tag)),
+            .version = source->file.version};
+        if (!rdb_file_next(&file, &source->import->room, entry)) {
+            ctl_import_fail(source->import, CTL_REFUSED, "file", "%s changed during the import",
+                            source->path);
             return false;
         }
     }
@@ -443,7 +412,7 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
         .target = {
             .import = import, .is_cluster = true, .may_pipeline = true, .may_be_unreadable = true}};
     open_source(&source, args->words[0].data);
-    if (!source.is_open) return;
+    if (source.bytes == NULL) return;
     import->room.work = on_read;
     import->room.context = &source;
     source.room = import->room;
@@ -460,11 +429,9 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
     target_close(&source.target);
     import->room = (struct rdb_scratch){0};
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(source.names[i]);
-    rdb_cursor_close(&source.cursor);
-    rdb_cursor_close(&source.lookup);
     buf_close(&key);
     buf_close(&source.functions);
     buf_close(&source.module_data);
-    if (source.rdb.spool == NULL) (void)munmap(source.rdb.mapping, source.rdb.size);
-    temporary_file_destroy(source.rdb.spool);
+    if (source.spool == NULL) (void)munmap(source.bytes, source.size);
+    spill_close(&source.spill);
 }

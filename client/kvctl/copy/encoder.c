@@ -17,16 +17,20 @@ void encoder_flush(struct encoder *encoder)
     const struct slice bytes = buf_slice(&encoder->out);
     encoder->out.size = 0;
     if (encoder->error != 0 || bytes.size == 0) return;
-    if (fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
-        fflush(encoder->file) != 0)
-        encoder->error = errno;
-    encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
+    if (encoder->file == NULL) {
+        if (!spill_append(&encoder->spill, bytes)) encoder->error = errno;
+    } else {
+        if (fwrite(bytes.data, 1, bytes.size, encoder->file) != bytes.size ||
+            fflush(encoder->file) != 0)
+            encoder->error = errno;
+        encoder->checksum = rdb_checksum_update(encoder->checksum, bytes);
+    }
     encoder->flushed_size += bytes.size;
 }
 
 static void flush_if_full(struct encoder *encoder)
 {
-    if (encoder->file != NULL && encoder->out.size >= BUFFER_SIZE) encoder_flush(encoder);
+    if (encoder->out.size >= BUFFER_SIZE) encoder_flush(encoder);
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
@@ -333,7 +337,7 @@ enum encoder_result encoder_append(struct encoder *encoder, uint32_t database,
 
 static void release_entry(struct encoder *encoder)
 {
-    if (encoder->out.size > BUFFER_SIZE) buf_close(&encoder->out);
+    spill_close(&encoder->spill);
     encoder->file = NULL;
     encoder->flushed_size = encoder->out.size = 0;
 }
@@ -344,11 +348,21 @@ enum encoder_result encoder_entry(struct encoder *encoder, uint32_t database,
     release_entry(encoder);
     const enum encoder_result result = encode(encoder, database, item, false);
     if (result != ENCODER_OK) return result;
-    const struct slice bytes = buf_slice(&encoder->out);
-    *entry = (struct rdb_entry){
-        .key = item->key,
-        .expiry_ms = item->expiry_ms,
-        .value = {bytes.data[0], encoder->version, slice_of(bytes.data + 1, bytes.size - 1)}};
+    struct rdb_input in = rdb_input_of(NULL, buf_slice(&encoder->out));
+    if (encoder->spill.file != NULL) {
+        encoder_flush(encoder);
+        if (encoder->error != 0) return ENCODER_FAILED;
+        const uint8_t *start = spill_finish(&encoder->spill);
+        if (start == NULL) {
+            encoder->error = errno;
+            return ENCODER_FAILED;
+        }
+        in = rdb_input_of(&encoder->spill.source, slice_of(start, encoder->flushed_size));
+    }
+    const uint8_t code = rdb_input_u8(&in);
+    *entry = (struct rdb_entry){.key = item->key,
+                                .expiry_ms = item->expiry_ms,
+                                .value = {code, encoder->version, rdb_input_rest(&in), in.source}};
     return ENCODER_OK;
 }
 

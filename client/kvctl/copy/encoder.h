@@ -5,15 +5,17 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/dataset.h"
+#include "client/kvctl/copy/spill.h"
 #include "node/types/rdb.h"
 
 /* To initialize, set the first two fields, and the third to write an RDB file. An encoder serves either
  * encoder_append() or encoder_entry(). */
 struct encoder {
     struct dataset *dataset;
-    uint16_t version; /* The RDB version that the reader understands. */
-    FILE *file;       /* Borrowed. */
-    int error;        /* The errno of the first failed write, or 0. */
+    uint16_t version;   /* The RDB version that the reader understands. */
+    FILE *file;         /* Borrowed. */
+    struct spill spill; /* Holds a large entry, if there is no file. */
+    int error;          /* The errno of the first failed write, or 0. */
     /* The last key is a stream with a string whose listpack encoding differs between Redis releases. */
     bool is_ambiguous;
     bool is_extended; /* It is a stream for which stream_state_is_extended() holds. */
@@ -36,7 +38,7 @@ enum encoder_result encoder_append(struct encoder *encoder, uint32_t database,
                                    const struct dataset_item *item);
 /* Moves encoder.out to the file. */
 void encoder_flush(struct encoder *encoder);
-/* Encodes one key in memory. @entry is borrowed until the next call. */
+/* Encodes one key. @entry is borrowed until the next call. A large value is read from a temporary file. */
 enum encoder_result encoder_entry(struct encoder *encoder, uint32_t database,
                                   const struct dataset_item *item, struct rdb_entry *entry);
 void encoder_close(struct encoder *encoder);

@@ -37,7 +37,9 @@ bool mirror_is_ok(struct mirror *mirror)
                         mirror->options.location != NULL ? "backup verify" : "check");
     }
     if (mirror->encoder.error != 0) {
-        ctl_import_fail(mirror->import, CTL_REFUSED, "file", "cannot write the RDB file: %s",
+        const bool is_output = mirror->encoder.file != NULL;
+        ctl_import_fail(mirror->import, CTL_REFUSED, "file", "cannot write %s: %s",
+                        is_output ? "the RDB file" : "a temporary file in TMPDIR",
                         strerror(mirror->encoder.error));
     }
     return target_is_ok(&mirror->target);

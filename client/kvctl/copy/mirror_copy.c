@@ -158,7 +158,7 @@ static uint64_t digest_libraries(struct mirror *mirror, struct slice payload)
     /* The footer is skipped, because the target's RDB version may be unknown. */
     if (payload.size < RDB_FRAME_SIZE) return 0;
     functions = (struct rdb_functions){
-        .in = reader_of(slice_of(payload.data, payload.size + 1 - RDB_FRAME_SIZE))};
+        .in = rdb_input_of(NULL, slice_of(payload.data, payload.size + 1 - RDB_FRAME_SIZE))};
     for (struct slice code; rdb_function_next(&functions, &mirror->import->room, &code);)
         sum += hash64(code.data, code.size);
     return sum + (functions.error != NULL);

@@ -25,7 +25,7 @@ struct summary {
     enum key_type type;
     uint64_t count, size;
     bool has_field_ttls;
-    struct slice groups; /* Stream only: the bytes after its head. */
+    struct slice groups; /* Stream only: the range after its head. */
     struct target_string string;
 };
 
@@ -136,7 +136,7 @@ void target_put_payload(struct target *target, const struct rdb_entry *entry)
     struct buf *payload = &target->import->bufs[2];
     payload->size = 0;
     buf_u8(payload, entry->value.code);
-    buf_append(payload, entry->value.body.data, entry->value.body.size);
+    rdb_append(payload, entry->value.source, entry->value.body);
     target_restore(target, entry);
 }
 
