@@ -1,6 +1,6 @@
 /* rdb_input.h - the bytes that the RDB readers consume, which are in memory or come from a source.
  *
- * A source stands for data that cannot be mapped, such as an encrypted file. Its bytes have addresses that must never be
+ * A source stands for data that cannot be mapped, such as an encrypted file. Its bytes have addresses that are never
  * dereferenced. A *range* is a slice that may have such addresses; only rdb_view() and rdb_append() read it. */
 #ifndef KV_TYPES_RDB_INPUT_H
 #define KV_TYPES_RDB_INPUT_H

@@ -289,6 +289,14 @@ bool dataset_collection(struct dataset *dataset, uint32_t database, const struct
     return dataset_require(dataset, is_valid, "a collection's metadata is malformed");
 }
 
+static uint64_t section_size(const struct dataset_collection *collection, uint8_t section)
+{
+    struct dataset_cursor cursor = dataset_subkeys(collection, section, NULL);
+    uint64_t size = 0;
+    for (struct dataset_item item; dataset_next(&cursor, &item);) size += item.entry->value_size;
+    return size;
+}
+
 uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
                                const struct dataset_item *item)
 {
@@ -299,7 +307,14 @@ uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
     if (item->type == KEY_CHUNKED_STRING)
         return collection.metadata.count * collection.metadata.chunk_size +
                collection.metadata.string_size / RDB_LZF_RATIO_MAX;
-    return item->entry->value_size + collection.metadata.count * ELEMENT_SIZE_ASSUMED;
+    const uint64_t assumed = item->entry->value_size +
+                             collection.metadata.count * ELEMENT_SIZE_ASSUMED;
+    if ((item->type != KEY_LIST && item->type != KEY_STREAM) ||
+        (collection.metadata.flags & METADATA_SUBKEYS) == 0)
+        return assumed;
+    const uint64_t stored = section_size(&collection, element_section_of(item->type)) +
+                            section_size(&collection, ELEMENT_BLOCK);
+    return stored > assumed ? stored : assumed;
 }
 
 /* ---- cursors --------------------------------------------------------------------------------- */

@@ -109,7 +109,7 @@ bool dataset_record(struct dataset *dataset, const struct dataset_item *item, vo
 bool dataset_collection(struct dataset *dataset, uint32_t database, const struct dataset_item *item,
                         struct dataset_collection *collection);
 
-/* Roughly the bytes of a key's value, without reading from disk. */
+/* Roughly the bytes of a key's value, according to the index. */
 uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
                                const struct dataset_item *item);
 

@@ -101,11 +101,13 @@ static void walk_keys(struct copy *copy, const char *activity)
             !dataset_collection(&walk.shard->dataset, walk.stored, &walk.item, &collection))
             continue;
         if (mirror->walks_relative && !has_relative_ttl(&walk.item, &collection.metadata)) continue;
-        copy_visit(copy, &(struct verifier_key){
-                             .database = ctl_import_target(mirror->import, walk.database),
-                             .key = walk.item.key,
-                             .size = dataset_size_estimate(&walk.shard->dataset, walk.stored,
-                                                           &walk.item)});
+        copy_visit(
+            copy,
+            &(struct verifier_key){
+                .database = ctl_import_target(mirror->import, walk.database),
+                .key = walk.item.key,
+                .is_sequence = walk.item.type == KEY_LIST || walk.item.type == KEY_STREAM,
+                .size = dataset_size_estimate(&walk.shard->dataset, walk.stored, &walk.item)});
     }
 }
 

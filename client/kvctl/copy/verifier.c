@@ -7,6 +7,8 @@
 #define PAGES_MS 10000u
 /* A cluster builds the reply to DUMP in memory. Its pages have no duplicates, unlike those of Redis. */
 #define DUMP_SIZE_MAX (4u * MIB)
+/* For Redis. Lists and streams may be larger than memory, and their pages have no duplicates. */
+#define SEQUENCE_DUMP_SIZE_MAX (32u * MIB)
 #define GROUP_SIZE (4u * MIB)
 #define NAMED_COUNT_MAX 20u
 
@@ -20,7 +22,8 @@ static struct ctl_digest empty_digest(const struct verifier *verifier, uint64_t 
 
 static bool is_dumped(const struct target *target, const struct verifier_key *key)
 {
-    return !target->is_cluster || key->size <= DUMP_SIZE_MAX;
+    if (target->is_cluster) return key->size <= DUMP_SIZE_MAX;
+    return !key->is_sequence || key->size <= SEQUENCE_DUMP_SIZE_MAX;
 }
 
 /* Reads the replies for one key. If they are unusable, the digest has no horizon. */

@@ -10,12 +10,13 @@
 
 #define VERIFIER_GROUP_COUNT 512u
 
-/* The caller sets the first four fields. */
+/* The caller sets the first five fields. */
 struct verifier_key {
     uint64_t database; /* of the target */
     struct slice key;
     uint64_t size;          /* Roughly that of the value; 0: unknown. */
     uint64_t tag;           /* For the caller. */
+    bool is_sequence;       /* Known to be a list or stream. */
     bool is_last;           /* in its group */
     struct ctl_digest copy; /* Of the target's value. */
 };
