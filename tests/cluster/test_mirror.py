@@ -202,6 +202,9 @@ class Mirrors(unittest.TestCase):
             reloaded = set()
             for _ in range(50 if harness.LONG else 4):
                 commands = [random_command(rng, FORMS, (1, 2, 5, 170, 170, 2500)) for _ in range(60)]
+                # With any seed, some round starts with a list that is long enough for blocks.
+                key = rng.choice(KEYS)
+                commands += [["DEL", key], ["RPUSH", key, *range(170)]]
                 commands = [[word.decode() if isinstance(word, bytes) else str(word) for word in command]
                             for command in commands]
                 client.call("EVAL", LARGE_SCRIPT, 0, json.dumps(commands))

@@ -93,10 +93,10 @@ class Order(unittest.TestCase):
 
     def test_the_slow_log_has_the_slow_commands_of_a_batch(self):
         keys = self.keys()
-        for key in keys:
-            self.connect().call("MSET", key + "1", "ab" * 5500, key + "2", "ba" * 5500)
+        for key in keys:  # A much longer read would leave the batch, and run on a snapshot.
+            self.connect().call("MSET", key + "1", "ab" * 3000, key + "2", "ba" * 3000)
         commands = [command for key in keys for command in (("INCR", key), ("LCS", key + "1", key + "2", "LEN"))]
-        self.assertEqual([len(times) for times in self.slow_entries(commands, 2000)], [0, 1] * 3)
+        self.assertEqual([len(times) for times in self.slow_entries(commands, 1500)], [0, 1] * 3)
 
     def test_the_slow_log_can_have_all_commands_of_a_batch(self):
         commands = [("SET", key, "x") for key in self.keys()]
