@@ -102,9 +102,11 @@ static NOINLINE void tell(struct shard *shard, struct peer *peer, uint64_t round
 static void answer(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
+    audit->is_asked = false;
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         struct audit_question *asked = &audit->asked[i];
         if (!asked->is_open) continue;
+        audit->is_asked = true;
         if (now_ms - asked->ms > ANSWER_FULL_MS) {
             asked->is_open = false;
             continue;
@@ -339,7 +341,7 @@ void audit_turn(struct shard *shard, uint64_t now_ms)
         count_begin(shard, false, now_ms);
     }
     if (audit->is_counting && now_ms >= audit->count_ms) count_on(shard, now_ms);
-    answer(shard, now_ms);
+    if (audit->is_asked) answer(shard, now_ms);
     advance_round(shard, now_ms);
     const uint64_t checked = store_checked(shard->store).entry_index;
     if (checked != 0 && checked != audit->check_seen) look_at_check(shard, now_ms);
@@ -395,6 +397,7 @@ static enum err receive_ask(struct shard *shard, const struct peer *peer, struct
                                      .is_full = is_full,
                                      .counts = audit->counts,
                                      .ms = now_ms};
+    audit->is_asked = true;
     if (is_full) count_begin(shard, true, now_ms);
     return OK;
 }

@@ -67,6 +67,7 @@ struct audit {
         uint64_t counts; /* complete recounts then: another one is wanted */
         uint64_t ms;
     } asked[PEERS_MAX]; /* by whom, as in struct peers */
+    bool is_asked;      /* Some of them may be open. */
 
     bool is_counting;
     bool is_urgent; /* somebody waits for it */
