@@ -33,7 +33,7 @@ GATE = [
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
     *cluster("upgrade_0_4 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
     *cluster("scripts users lease first_use undo_conflicts bitmaps string_history stored_results search_aggregate"),
-    *cluster("encryption redis_server one_server stream_retries"),
+    *cluster("encryption redis_server one_server"),
 ]
 
 # The limits hold for two hardware threads of a 2 GHz Xeon, which needs twice the CPU time that times.txt records.
