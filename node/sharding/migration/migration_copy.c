@@ -59,6 +59,7 @@ struct migration_copy {
     uint64_t pause_until_ms, pause_batch;
     /* After an abandoned pause, the next one waits for this time and for this many replies. */
     uint64_t retry_ms, retry_count;
+    bool must_revoke_final; /* The last request was the final chunk of an abandoned pause. */
 };
 
 void migration_copy_start(struct migration *migration)
@@ -369,6 +370,7 @@ static void abandon_pause(struct migration_copy *copy)
     ownership_resume(copy->migration->shard);
     copy->retry_ms = migration_throttle_resume(&copy->throttle, copy->now_ms);
     copy->retry_count = copy->sent_count;
+    copy->must_revoke_final = copy->phase == PHASE_FINAL;
     copy->changes.paused_index = UINT64_MAX;
     copy->phase = PHASE_CATCH_UP;
 }
@@ -438,6 +440,10 @@ static void advance(struct migration_copy *copy)
 {
     if (copy->phase < PHASE_SCAN) set_up(copy);
     if (copy->phase < PHASE_SCAN) return;
+    /* The target blocks flushes until it accepts another chunk. An empty one never waits for eviction. */
+    if (copy->must_revoke_final && !send_chunk(copy)) return;
+    copy->must_revoke_final = false;
+
     const bool is_probing = copy->phase == PHASE_CATCH_UP && probes_clock(copy);
     if (copy->phase == PHASE_CATCH_UP && !is_probing && may_pause(copy)) {
         CHECK(!ownership_is_paused(copy->migration->shard));
