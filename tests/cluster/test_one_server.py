@@ -135,14 +135,14 @@ class Workers(unittest.TestCase):
         with harness.Cluster(2) as cluster:
             cluster.wait_connected()
             leader, follower = cluster.leader(), cluster.followers()[0]
-            fetcher, related, stranger = (self.enterContext(node.client(60)) for node in (leader, follower, follower))
-            for client, library in (fetcher, "jobs"), (related, "jobs"), (stranger, "shop"):
+            fetcher, related, unrelated = (self.enterContext(node.client(60)) for node in (leader, follower, follower))
+            for client, library in (fetcher, "jobs"), (related, "jobs"), (unrelated, "shop"):
                 client.call("CLIENT", "SETINFO", "LIB-NAME", library)
             fetcher.call("BLPOP", "queue", "0.5")
             leader.kill()
             related.send("GET", "state")
             for _ in range(2):
-                self.assertRaisesRegex(ReplyError, "CLUSTERDOWN", stranger.call, "GET", "state")
+                self.assertRaisesRegex(ReplyError, "CLUSTERDOWN", unrelated.call, "GET", "state")
             leader.start()
             self.assertIsNone(related.read())
 
