@@ -29,6 +29,13 @@ MUTANTS = [
         ["scenarios reshard.pipelined", "sim --shards"],
     ),
     (
+        "shards, complete copy: the target stays READY after an abandoned cutover",
+        "node/sharding/migration/migration_copy.c",
+        "    copy->must_revoke_final = copy->phase == PHASE_FINAL;\n",
+        "",
+        ["scenarios reshard.abandoned"],
+    ),
+    (
         "shards, complete copy: the target flushes after READY",
         "node/engine/slots/ownership_guard.c",
         " || migration_record_blocks_flush(shard, *databases)",

@@ -106,6 +106,24 @@ TEST(reshard, flush_spares_a_complete_copy)
     scenario_end(sim);
 }
 
+/* A target blocks flushes while it is ready. */
+TEST(reshard, abandoned_cutover_revokes_the_final_chunk)
+{
+    struct sim *sim = begin(4);
+    scenario_set(sim, NOBODY, "key", 1);
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        struct sim_disk *disk = &sim_core(sim, 2, i)->disk;
+        disk->latency_min = disk->latency_max = 70 * SIM_MS; /* Longer than the first pause. */
+    }
+    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 2");
+    while (sim->shards[2].owner.migration.state != MIGRATION_READY) step(sim);
+    while (sim->shards[2].owner.migration.state == MIGRATION_READY) step(sim);
+    EXPECT_EQ(sim->shards[2].owner.migration.state, MIGRATION_INCOMING);
+    scenario_shard_wait(sim, id);
+    EXPECT_EQ(scenario_get(sim, NOBODY, "key"), 1);
+    scenario_end(sim);
+}
+
 TEST(reshard, target_neither_shows_nor_expires_its_copy)
 {
     struct sim *sim = begin(5);
