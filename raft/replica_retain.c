@@ -27,7 +27,7 @@ static void retain_begin(struct replica *replica, struct replica_retained *retai
 {
     retained->index = snapshot_index_of(retained);
     retained->ms = replica->now_ms;
-    retained->pin = store_pin(replica->store);
+    retained->pin = store_pin_manifest(replica->store);
 }
 
 static void retain_end(struct replica *replica, struct replica_retained *retained)
@@ -114,6 +114,8 @@ static COLD void track_progress(struct replica *replica, uint32_t place)
     struct replica_retained *retained = &replica->retained[place];
     const uint64_t match = replica_match(replica, replica->peers->list[place].identity.node_id);
     if (retained->index != 0 && match > retained->index) {
+        store_unpin(replica->store, retained->pin); /* The snapshot is installed. */
+        retained->pin = 0;
         retained->index = match;
         retained->ms = replica->now_ms;
     }

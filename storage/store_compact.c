@@ -183,6 +183,7 @@ static void look(struct store *store)
     job->looked_index = store->applied_index;
     job->retry_ms = 0;
     store_grace_update(store, job->now_ms);
+    store_pins_limit(store);
     if (job->is_forced && seals_pending(store)) return;
     if (store->manifest.file_count < 2) {
         job->is_forced = false; /* The newest one stays as it is. */

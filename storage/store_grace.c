@@ -2,9 +2,6 @@
 
 #include "storage/store_inner.h"
 
-/* Files are held only while this many segments, and this fraction of the data files, would fit on the disk. */
-#define FREE_SEGMENTS 4u
-#define FREE_SHARE 4u
 /* Held garbage may exceed what any node may have by this many times the flushed bytes, plus a minimum. */
 #define FLUSHED_FACTOR 4u
 #define HELD_SIZE_MIN (4u * MIB)
@@ -95,7 +92,7 @@ static uint64_t held_garbage(const struct store *store)
 static uint64_t garbage_limit(const struct store *store)
 {
     return FLUSHED_FACTOR * store->compact.grace.flushed_size + HELD_SIZE_MIN +
-           store->config.retention_size + FREE_SEGMENTS * store->config.segment_size +
+           store->config.retention_size + STORE_FREE_SEGMENTS * store->config.segment_size +
            file_catalog_live(&store->catalog) / 2;
 }
 
@@ -108,20 +105,6 @@ static bool holds_too_much(const struct store *store)
 uint64_t store_grace_spare_size(const struct store *store)
 {
     return holds_too_much(store) ? 0 : (garbage_limit(store) - held_garbage(store)) / 3 * 2;
-}
-
-static bool is_space_low(const struct store *store)
-{
-    struct disk *disk = store->config.disk;
-    uint64_t available = 0;
-    if (log_nospace(&store->log)) return true;
-    if (disk->space(disk->context, &available) != OK) return false;
-    const uint64_t spare = FREE_SEGMENTS * store->config.segment_size;
-    const uint64_t files = manifest_files_size(&store->manifest);
-    const uint64_t live = file_catalog_live(&store->catalog);
-    /* A replica that is behind may be unable to compact, so it keeps room for a snapshot if the disk allows that. */
-    const bool blocks_snapshot = available < spare + live && available + files >= spare + 2 * live;
-    return blocks_snapshot || available < spare + files / FREE_SHARE;
 }
 
 static bool needs_repair(const struct store *store)
@@ -148,7 +131,7 @@ void store_grace_update(struct store *store, uint64_t now_ms)
         grace->begin_ms = grace->main.begin_ms;
     }
     if (now_ms - grace->begin_ms >= grace->period_ms || holds_too_much(store) ||
-        needs_repair(store) || is_space_low(store))
+        needs_repair(store) || store_is_space_low(store))
         store_grace_release(grace);
 }
 

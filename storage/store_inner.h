@@ -80,7 +80,8 @@ struct store_tidy {
 /* Manifests whose files somebody reads, oldest first. */
 struct store_pin {
     uint64_t id;
-    uint64_t retired; /* count of retirements when it was made */
+    uint64_t retired;    /* count of retirements when it was made */
+    uint32_t number_max; /* Files with higher numbers are not kept. */
 };
 struct store_pins {
     struct store_pin list[STORE_PINS_MAX];
@@ -207,7 +208,15 @@ void store_file_release(struct store *store, uint32_t number);
 struct file_info *store_file_growing(struct store *store, uint32_t number, uint64_t index);
 /* The file is of no use any more: it is removed once nobody reads it. */
 void store_file_retire(struct store *store, struct file_info *file);
+
 /* ---- store_space.c ------------------------------------------------------------------------------- */
+
+/* Optional files are kept only while this many segments, and this fraction of the data files, would fit on the disk. */
+#define STORE_FREE_SEGMENTS 4u
+#define STORE_FREE_SHARE 4u
+bool store_is_space_low(const struct store *store);
+
+/* ---- store_pins.c -------------------------------------------------------------------------------- */
 
 bool store_file_pinned(const struct store *store, const struct file_info *file);
 /* Lets go of the oldest pins while they keep too much. */

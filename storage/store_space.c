@@ -147,64 +147,18 @@ void store_files(struct store *store, void (*visit)(void *context, const struct 
     visit(context, &spare);
 }
 
-/* ---- pins ----------------------------------------------------------------------------------------- */
-
-uint64_t store_pin(struct store *store)
+bool store_is_space_low(const struct store *store)
 {
-    struct store_pins *pins = &store->pins;
-    if (pins->count == STORE_PINS_MAX) return 0;
-    const struct store_pin pin = {.id = ++pins->last_id, .retired = store->tidy.retired};
-    pins->list[pins->count++] = pin;
-    return pin.id;
-}
-
-static void pin_drop(struct store_pins *pins, uint32_t at)
-{
-    pins->count--;
-    memmove(&pins->list[at], &pins->list[at + 1], (pins->count - at) * sizeof pins->list[0]);
-}
-
-void store_unpin(struct store *store, uint64_t pin)
-{
-    for (uint32_t i = 0; i < store->pins.count; i++) {
-        if (store->pins.list[i].id != pin) continue;
-        pin_drop(&store->pins, i);
-        return;
-    }
-}
-
-bool store_pinned(const struct store *store, uint64_t pin)
-{
-    for (uint32_t i = 0; i < store->pins.count; i++) {
-        if (store->pins.list[i].id == pin) return true;
-    }
-    return false;
-}
-
-bool store_file_pinned(const struct store *store, const struct file_info *file)
-{
-    /* Files that were retired before the pin was made are not among its manifest's. A table that never was in a
-     * manifest has no state to be kept for either, but that is told from its handle only by its maker. */
-    return store->pins.count > 0 && store->pins.list[0].retired < file->retired && file->was_sealed;
-}
-
-void store_pins_limit(struct store *store)
-{
-    struct store_pins *pins = &store->pins;
-    while (pins->count > 0) {
-        uint64_t kept = 0;
-        for (uint32_t i = 0; i < store->catalog.count; i++) {
-            const struct file_info *file = store->catalog.files[i];
-            if (file->state != FILE_RETIRED || file->retired == 0) continue;
-            if (store_file_pinned(store, file)) kept += file->size;
-        }
-        const uint64_t quarter = file_catalog_live(&store->catalog) / 4;
-        const uint64_t limit = quarter > store->config.retention_size
-                                   ? quarter
-                                   : store->config.retention_size;
-        if (kept <= limit) return;
-        pin_drop(pins, 0);
-    }
+    struct disk *disk = store->config.disk;
+    uint64_t available = 0;
+    if (log_nospace(&store->log)) return true;
+    if (disk->space(disk->context, &available) != OK) return false;
+    const uint64_t spare = STORE_FREE_SEGMENTS * store->config.segment_size;
+    const uint64_t files = manifest_files_size(&store->manifest);
+    const uint64_t live = file_catalog_live(&store->catalog);
+    /* A replica that is behind may be unable to compact, so it keeps room for a snapshot if the disk allows that. */
+    const bool blocks_snapshot = available < spare + live && available + files >= spare + 2 * live;
+    return blocks_snapshot || available < spare + files / STORE_FREE_SHARE;
 }
 
 /* ---- rates ---------------------------------------------------------------------------------------- */

@@ -76,11 +76,14 @@ void store_files(struct store *store, void (*visit)(void *context, const struct 
 
 /* ---- pins ---------------------------------------------------------------------------------------- */
 
-/* The files of the present manifest stay readable by id (store_piece_begin()) until the pin is given back, or until
- * what is kept for pins alone is more than the larger of the retention and a quarter of what lives: then the oldest pin
- * is void and its reader gets ERR_NOT_FOUND. Returns the pin, never 0; 0 when STORE_PINS_MAX are out. */
+/* A pin keeps replaced files readable until it is released or becomes void. The pin limit is the larger of the retention
+ * and a quarter of the live data. Both functions return the pin, or 0 if there are STORE_PINS_MAX already. */
 #define STORE_PINS_MAX 144u
+/* For reads at old revisions: keeps all present and future files, and becomes void above the pin limit. */
 uint64_t store_pin(struct store *store);
+/* For snapshot transfers and backups (store_piece_begin()): keeps the files of the present manifest. Above the pin limit,
+ * it becomes void only if disk space is low, since a transfer that restarts under the same load may never finish. */
+uint64_t store_pin_manifest(struct store *store);
 /* A pin that is void or 0 is ignored. */
 void store_unpin(struct store *store, uint64_t pin);
 bool store_pinned(const struct store *store, uint64_t pin); /* it is not void */

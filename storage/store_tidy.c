@@ -191,7 +191,9 @@ void store_tidy_turn(struct store *store)
     if (tidy->held > 0) release_held(store);
     if (tidy->is_busy && !tidy->is_done) return;
     if (tidy->is_busy) result(store);
-    struct file_info *file = has_cleanup_work(tidy) ? next_file(store) : NULL;
+    if (!has_cleanup_work(tidy)) return;
+    if (log_nospace(&store->log)) store_pins_limit(store);
+    struct file_info *file = next_file(store);
     if (file == NULL) return;
     if (file->wants_trim) {
         trim_next(store, file);

@@ -199,6 +199,13 @@ MUTANTS = [
         ["test_long_members"],
     ),
     (
+        "pins: a transfer loses its files although the disk has space",
+        "storage/store_pins.c",
+        " && store_is_space_low(store)",
+        "",
+        ["test_store_space"],
+    ),
+    (
         "rewind: a compaction keeps the markers after its files",
         "storage/store_grace.c",
         "if (next->markers[i] >= compacted_index) next",

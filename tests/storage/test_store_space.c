@@ -464,6 +464,38 @@ TEST(store_space, pinned_files_stay_until_they_are_too_much)
     model_close(&model);
 }
 
+static void overwrite_all_keys(uint32_t rounds)
+{
+    for (uint32_t i = 0; i < rounds * SPACE_KEYS; i += 50) {
+        space_write(EFFECT_PUT, i % SPACE_KEYS, 50, false);
+        space_turns(40);
+    }
+}
+
+TEST(store_space, pinned_manifest_stays_until_disk_space_is_low)
+{
+    space_start(6);
+    overwrite_all_keys(2);
+    struct ids ids = {0};
+    store_files(model.store, note_sealed, &ids);
+    const uint64_t used_before = sim_disk_used(&model.disk);
+    const uint64_t transfer = store_pin_manifest(model.store);
+    const uint64_t reader = store_pin(model.store);
+
+    overwrite_all_keys(8);
+    EXPECT_FALSE(store_pinned(model.store, reader));
+    for (uint32_t i = 0; i < ids.count; i++) EXPECT_EQ(file_read(ids.list[i]), OK);
+    /* Later files are not kept. */
+    EXPECT_LT(sim_disk_used(&model.disk), 5 * used_before / 2);
+
+    model.disk.capacity = sim_disk_used(&model.disk) + 4 * (uint64_t)SPACE_SEGMENT;
+    overwrite_all_keys(1);
+    EXPECT_FALSE(store_pinned(model.store, transfer));
+    EXPECT_EQ(file_read(ids.list[0]), ERR_NOT_FOUND);
+    store_close(model.store);
+    model_close(&model);
+}
+
 TEST(store_space, f10_what_cannot_be_read_is_left_where_it_is)
 {
     space_start(7);

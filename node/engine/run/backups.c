@@ -63,7 +63,7 @@ static enum err backup_open(struct backups *backups, struct store *store,
     const enum err err = manifest_decode(buf_slice(&backup->bytes), &backup->manifest, &wrong);
     if (err != OK) return err;
     /* 0, when too many are out: then a file may go, and the client begins anew. */
-    backup->pin = store_pin(store);
+    backup->pin = store_pin_manifest(store);
     backup->state = BACKUPS_OPEN;
     backup->id = new_id(backups);
     backups->begun_count++;

@@ -630,7 +630,7 @@ static const struct metric raft[] = {
              .act = "If it increases, this node is too slow or missed more than `retention` "
                     "bytes of log while offline")},
     {COUNTER(.info = "raft_snapshots_abandoned", .metric = "snapshots_abandoned_total",
-             RAFT(snapshots_abandoned), .help = "Outgoing snapshot transfers that were aborted.")},
+             RAFT(snapshots_abandoned), .help = "Incoming snapshot transfers that were aborted.")},
     {COUNTER(.metric = "snapshots_refused_total", RAFT(snapshots_refused),
              .help = "Snapshots that this node rejected for lack of disk space.",
              .act = "If it increases, free up or add disk space so that the node can catch up")},

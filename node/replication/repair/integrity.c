@@ -56,6 +56,11 @@ void integrity_close(struct shard *shard)
 /* Restarts from the state on disk, after a snapshot was installed or its source was lost. */
 static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
 {
+    if (replica_stats(shard->replica).snapshots_abandoned > 0) {
+        logger_write(shard->core, CONFIG_WARN, "snapshot_aborted",
+                     "the transfer of a snapshot to this node was aborted, and will be retried: if "
+                     "this repeats, check the network, and the disk space here and on the leader");
+    }
     shard_stop(shard);
     audit_void(&shard->integrity->audit);
     repair_values_void(&shard->integrity->values);
