@@ -59,15 +59,7 @@ static cipher_block load(const uint8_t *at)
     return block;
 }
 
-/* Multiplies by x in GF(2^128), modulo x^128 + x^7 + x^2 + x + 1. */
-static cipher_block next_mask(cipher_block mask)
-{
-    const cipher_words signs = (cipher_words)mask >> 31;
-    const cipher_words carries = {signs[3], signs[3], signs[1], signs[1]};
-    return (mask << 1) ^ ((cipher_block)carries & (cipher_block){0x87, 1});
-}
-
-/* The same as @count calls of next_mask(), for less than a sector. */
+/* Multiplies by x^@count in GF(2^128), modulo x^128 + x^7 + x^2 + x + 1, for less than a sector. */
 static cipher_block skip_masks(cipher_block mask, uint64_t count)
 {
     if (count == 0) return mask;
@@ -76,15 +68,19 @@ static cipher_block skip_masks(cipher_block mask, uint64_t count)
     return (mask << count) ^ (cipher_block) { top ^ top << 1 ^ top << 2 ^ top << 7, carries[0] };
 }
 
-/* Computes the @masks of @count blocks of one sector, and XORs them with @data into @blocks. */
+/* Computes the @masks of @count blocks of one sector, and XORs them with @data into @blocks. Each mask is the previous one
+ * times x. Within a sector, all carries come from the first mask, so a step need not wait for them. */
 static void mask_blocks(cipher_block mask, const uint8_t *data, uint64_t count, cipher_block *masks,
                         cipher_block *blocks)
 {
-#pragma GCC unroll 2
-    for (uint64_t i = 0; i < count; i++) {
+    const cipher_words words = (cipher_words)mask;
+    cipher_block carries = (cipher_block)(cipher_words){words[3], 0, words[1], 0};
+#pragma GCC unroll 4
+    for (uint64_t i = 0; i < count; i++, carries += carries) {
         masks[i] = mask;
         blocks[i] = load(data + i * CIPHER_BLOCK_SIZE) ^ mask;
-        mask = next_mask(mask);
+        mask = (mask + mask) ^
+               ((cipher_block)((cipher_words)carries >> 31) & (cipher_block){0x87, 1});
     }
 }
 
