@@ -132,6 +132,17 @@ class Chart(unittest.TestCase):
             self.cluster.control.call("DELETE", f"{NAMESPACE}/pods/db-{number}?gracePeriodSeconds=1")
         self.until("the pods are replaced", lambda: before.isdisjoint(pod["metadata"]["uid"] for pod in self.pods().values()))
 
+    def pods_storing(self, text: bytes) -> set[str]:
+        """The pods with a file on their volume in which this text is readable."""
+        found = set()
+        for pod in self.pods():
+            volume = self.cluster.folder / "volumes" / self.get(f"persistentvolumeclaims/data-{pod}")["spec"]["volumeName"]
+            for file in volume.rglob("*"):
+                with contextlib.suppress(FileNotFoundError):  # The node is running.
+                    if file.is_file() and text in file.read_bytes():
+                        found.add(pod)
+        return found
+
     def wait_log(self, pod: str, text: str) -> None:
         def is_logged() -> bool:
             with contextlib.suppress(AssertionError):  # The container has not started.
@@ -315,7 +326,9 @@ class Chart(unittest.TestCase):
     def test_disasters_of_a_sharded_cluster(self) -> None:
         self.cluster.create_shared_claim("archive")
         identity, recipient = archived.make_key(str(self.cluster.folder))
-        self.install(f"shards=2,backup.enabled=true,backup.storage.existingClaim=archive,backup.recipient={recipient}")
+        self.shell("\n".join(pages.commands("Encryption at rest", "kubernetes")))
+        encrypted = "encryption.secret=db-master"
+        self.install(f"{encrypted},shards=2,backup.enabled=true,backup.storage.existingClaim=archive,backup.recipient={recipient}")
         self.wait_members(3)
         # The archiver restarts until the cluster serves, and its archive begins only then.
         self.wait_output("kubectl logs deploy/db-backup", archived.CURRENT)
@@ -334,7 +347,7 @@ class Chart(unittest.TestCase):
         self.assert_nothing_served("db-0", "db-1", reason="the cluster has no quorum")
         # A new release has no record of the cluster, but db-2 has data.
         self.uninstall(2)
-        self.install("antiAffinity=preferred")  # An empty pod may take the machine that has the volume of db-2.
+        self.install(f"{encrypted},antiAffinity=preferred")  # An empty pod may take the machine that has the volume of db-2.
         self.assert_nothing_served("db-0", "db-1", reason="waiting for db-2 to confirm")
         (command,) = pages.commands("Recovering from one volume", "kubernetes")
         self.shell(f"{command} --set shards=2")
@@ -344,19 +357,23 @@ class Chart(unittest.TestCase):
         self.crash(0, 1, 2)
         self.wait_members(3)
         self.assertNotIn("recover", self.get("pods/db-2/log"))
+        self.assertEqual(set(), self.pods_storing(b"early:"))
 
+        # A restore does not need the old master key.
         self.uninstall()
+        self.shell("\n".join(["kubectl delete secret db-master", *pages.commands("Encryption at rest", "kubernetes")]))
         self.shell(f"kubectl create secret generic db-key --from-file=identity={identity}")
         self.assertIn("needs an archive", self.shell(f"{self.install_command} --set restore.at={point}", code=1))
-        self.install(f"restore.claim=archive,restore.at={point},restore.identitySecret=db-key")
+        self.install(f"{encrypted},restore.claim=archive,restore.at={point},restore.identitySecret=db-key")
         self.wait_members(3)
         self.assert_nothing_lost()
         self.assertEqual((0, 2), (self.count(late), len(self.shards()["shards"])))
+        self.assertEqual(set(), self.pods_storing(b"early:"))
         self.wait_formed()
         self.crash(0, 1, 2, lost=(0, 1, 2))
         self.assert_nothing_served("db-0", "db-1", "db-2", reason="the cluster has no quorum")
 
-        # The procedure for a claim that only one machine can mount, under Argo CD. restore.at stays set.
+        # The procedure for a claim that only one machine can mount, under Argo CD and without encryption. restore.at stays set.
         self.uninstall()
         self.assertEqual("", self.sync(f"replicas=1,restore.claim=archive,restore.at={point},restore.identitySecret=db-key"))
         self.wait_members(1)
@@ -364,6 +381,7 @@ class Chart(unittest.TestCase):
         self.wait_members(3)
         self.assert_nothing_lost()
         self.assertEqual(0, self.count(late))
+        self.assertEqual(set(self.pods()), self.pods_storing(b"early:"))
 
     def test_six_pods_lose_the_quorum_of_one_shard(self) -> None:
         self.install("antiAffinity=preferred")
