@@ -2,13 +2,19 @@
 # With --target dev, the image replaces that of Redis in development and CI.
 FROM debian:13-slim AS build
 WORKDIR /src
-COPY deploy/deps deploy/deps
-RUN deploy/deps
+COPY deploy/deps deploy/libcurl deploy/
+# One layer, because the repository may no longer have the sources of a cached libcurl.
+RUN deploy/deps \
+    && apt-get update \
+    && apt-get install --yes --no-install-recommends dpkg-dev \
+    && deploy/libcurl /http-only/libcurl.so.4
 COPY . .
 # The context has no git history: --build-arg KV_COMMIT=$(git rev-parse --short=12 HEAD)
 ARG KV_COMMIT
+# CMake itself uses Debian's libcurl, so that is replaced only after the build.
 RUN cmake --preset release -DKV_TESTS=OFF \
     && cmake --build --preset release --target kvnode kvctl \
+    && cp /http-only/libcurl.so.4 "/usr/lib/$(gcc -print-multiarch)/" \
     && deploy/rootfs build/release/bin /image \
     && install -d -m 0700 /volume/data
 

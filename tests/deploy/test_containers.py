@@ -6,6 +6,7 @@ The image has the programs under test. With --long it is built by deploy/Dockerf
 import json
 import os
 import re
+import ssl
 import sys
 import time
 import unittest
@@ -21,13 +22,13 @@ import harness
 import pages
 from engine import COMPOSE, Engine
 from harness import Client
-from s3 import S3
+from s3 import S3, serve
 
 IMAGE = "flashkv-test"
 DEV_IMAGE = "flashkv-test-dev"
 BASE = "debian:13-slim"
 NODES = ("node1", "node2", "node3")
-SIZE_MAX = 38e6  # libcurl and the libraries that Debian links it with take about a third.
+SIZE_MAX = 38e6  # Without --long, the image has Debian's libcurl, whose libraries take about a third.
 
 
 def read(*path):
@@ -170,7 +171,7 @@ class Containers(unittest.TestCase):
         self.engine.run("docker", "cp", f"{name}:/src", context)
         copied = checkout.files(context)
         self.assertEqual(set(), copied & litter)
-        code = r"(client|node|raft|storage)/.*(?<!\.py)|LICENSE|deploy/(certs|collect.sh|deps|entrypoint|ready|rootfs)"
+        code = r"(client|node|raft|storage)/.*(?<!\.py)|LICENSE|deploy/(certs|collect.sh|deps|entrypoint|libcurl|ready|rootfs)"
         self.assertEqual(set(), {path for path in checkout.files(top) - litter - copied if re.fullmatch(code, path)})
         self.engine.run("cmake", "--preset", "release", "-DKV_TESTS=OFF", cwd=context)
         self.engine.run("cmake", "--build", "--preset", "release", "--target", "page_files.c", cwd=context)
@@ -218,13 +219,23 @@ class Containers(unittest.TestCase):
 
     def test_the_image_can_reach_s3(self):
         run = ("docker", "run", "--rm", "--read-only", "--cap-drop=ALL")
-        bundle = self.engine.run(*run, "--network=none", "--entrypoint=cat", IMAGE, "/etc/ssl/certs/ca-certificates.crt")
-        self.assertIn("BEGIN CERTIFICATE", bundle.stdout)
-        with S3() as s3:
-            variables = [f"--env={name}={value}" for name, value in s3.environment().items() if name.startswith("AWS_")]
-            done = self.engine.run(*run, "--network=host", *variables, "--env=no_proxy=*", "--entrypoint=kvctl", IMAGE,
-                                   "backup", "list", "s3://missing/db", check=False)
-        self.assertIn("the bucket does not exist", done.stderr)
+        bundle = "/etc/ssl/certs/ca-certificates.crt"
+        self.assertIn("BEGIN CERTIFICATE", self.engine.run(*run, "--network=none", "--entrypoint=cat", IMAGE, bundle).stdout)
+        certs = Path(self.folder, "s3-certs")
+        self.engine.run(f"{harness.TOP}/deploy/certs", "--out", str(certs), "s3")
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(certs / "s3.crt", certs / "s3.key")
+        with S3() as s3, serve(s3.proxy, tls) as https:
+            for endpoint, mounts, expected in (
+                (s3.endpoint, [], "the bucket does not exist"),
+                (https, [], "AWS_CA_BUNDLE"),
+                (https, [f"--volume={certs}/ca.crt:{bundle}:ro"], "the bucket does not exist"),
+            ):
+                environment = s3.environment(AWS_ENDPOINT_URL=endpoint)
+                variables = [f"--env={name}={value}" for name, value in environment.items() if name.startswith("AWS_")]
+                done = self.engine.run(*run, "--network=host", *mounts, *variables, "--env=no_proxy=*", "--entrypoint=kvctl",
+                                       IMAGE, "backup", "list", "s3://missing/db", check=False)
+                self.assertIn(expected, done.stderr)
 
     def test_a_recreated_container_opens_its_volume(self):
         name = f"{IMAGE}-recreated"
