@@ -293,6 +293,31 @@ class Up(unittest.TestCase):
         self.up("--nodes", "2")
         self.assertTrue(os.path.exists(os.path.join(self.dir, "node2", "data", "keyring")))
 
+    def test_a_key_that_does_not_fit_the_data_is_refused_and_forgotten(self):
+        right, wrong = (["--encryption-key-file", os.path.join(self.folder, name)] for name in ("right", "wrong"))
+        for _, key in right, wrong:
+            subprocess.run(["openssl", "rand", "-out", key, "-hex", "32"], check=True)
+        for first in [], right:
+            self.up("--bin", harness.BIN, "--nodes", "1", *self.ports, "--", *first)
+            self.call(1, "SET", "k", "v")
+            self.up("--", *first)
+            self.assertIn("runs with encryption-key-file", self.up("--", *wrong, ok=False).stderr)
+            self.down()
+            self.assertIn("nothing was changed", self.up("--", *wrong, ok=False).stderr)
+            self.up()
+            self.assertEqual(b"v", self.call(1, "GET", "k"))
+            self.down("--wipe")
+
+    def test_programs_named_while_all_nodes_run_are_used_at_the_next_start(self):
+        old, new = (os.path.join(self.folder, name) for name in ("old", "new"))
+        for link in old, new:
+            os.symlink(os.path.abspath(harness.BIN), link)
+        self.up("--bin", old, "--nodes", "1", *self.ports)
+        self.assertIn("when they restart", self.up("--bin", new).stdout)
+        self.down()
+        os.unlink(old)
+        self.assertIn("/new/kvctl ", self.up().stdout)
+
     def test_other_ports_are_refused(self):
         self.up("--nodes", "1", *self.ports)
         done = self.up("--client-port", str(self.port + 1), ok=False)
