@@ -13,7 +13,7 @@ enum err ctl_encryption_open_file(struct ctl_files *files, const char *path,
                                   const struct master_keys *masters, char *message);
 /* True if a backup with these options would be unencrypted, and the user has not asked for that. */
 bool ctl_encryption_lacks_recipient(const struct ctl_args *args);
-/* True if the connected node reports that it is encrypted. */
-bool ctl_encryption_is_on(const struct ctl *ctl);
+/* True if the connected node reports that it is not encrypted; false if it does not reply. */
+bool ctl_encryption_is_off(const struct ctl *ctl);
 
 #endif

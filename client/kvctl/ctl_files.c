@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -423,8 +424,15 @@ enum err ctl_files_open(struct ctl_files *files, const char *path, bool *is_rest
     return OK;
 }
 
+void ctl_files_disable_core_dumps(void)
+{
+    const struct rlimit none = {0};
+    (void)setrlimit(RLIMIT_CORE, &none); /* Lowering a limit needs no privilege. */
+}
+
 void ctl_files_make_temporary(struct ctl_files *files)
 {
+    ctl_files_disable_core_dumps();
     files->skips_fsync = true;
     keyring_add_ephemeral(&files->keyring);
     encrypted_disk_wrap(&files->disk, &files->keyring);

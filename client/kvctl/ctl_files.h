@@ -26,6 +26,8 @@ enum err ctl_files_open(struct ctl_files *files, const char *path, bool *is_rest
                         bool *is_empty, char *message);
 /* From now on, files are encrypted with a key that only @files has, and are not synced. */
 void ctl_files_make_temporary(struct ctl_files *files);
+/* Call this before an encryption key is in memory: a core dump would put it on disk, with decrypted data. */
+void ctl_files_disable_core_dumps(void);
 void ctl_files_close(struct ctl_files *files);
 /* Executes all submitted operations. False if there were none. */
 bool ctl_files_drain(struct ctl_files *files);

@@ -13,6 +13,7 @@
 
 #ifdef KV_LIBEDIT
 #include <editline/readline.h>
+#include <locale.h>
 #include <sys/stat.h>
 #include <termios.h>
 #endif
@@ -138,10 +139,8 @@ static bool history_path(char *path, size_t size)
 }
 
 /* While a line is edited Ctrl-C is a key like others, which clears the line. While a command runs it ends the shell. */
-static char *edit_line(int database)
+static char *edit_line(const char *prompt)
 {
-    char prompt[24] = "kv> ";
-    if (database != 0) (void)snprintf(prompt, sizeof prompt, "kv[%d]> ", database);
     struct termios terminal = {0};
     const bool is_known = tcgetattr(STDIN_FILENO, &terminal) == 0;
     const cc_t interrupt = terminal.c_cc[VINTR];
@@ -155,12 +154,26 @@ static char *edit_line(int database)
     return line;
 }
 
+/* Like edit_line(), with only the editing that the terminal provides. */
+static char *read_line(const struct ctl *ctl, const char *prompt)
+{
+    const char *wrong = NULL;
+    (void)fputs(prompt, stdout);
+    (void)fflush(stdout);
+    const char *line = ctl_read_line(&wrong);
+    if (line == NULL) return NULL;
+    if (wrong != NULL) (void)ctl_complain(ctl, CTL_USAGE, "usage", "%s", wrong);
+    return strdup(wrong == NULL ? line : "");
+}
+
 static enum ctl_exit run_terminal(struct ctl *ctl)
 {
     char path[1024];
     bool over = false;
+    /* Without this locale, libedit drops all input but ASCII. The user's locale could change how case is compared. */
+    const bool can_edit = setlocale(LC_CTYPE, "C.UTF-8") != NULL;
     /* The history has key names and values, which an encrypted cluster keeps out of all files. */
-    const bool remember = history_path(path, sizeof path) && !ctl_encryption_is_on(ctl);
+    const bool remember = can_edit && history_path(path, sizeof path) && ctl_encryption_is_off(ctl);
     completing = ctl;
     (void)rl_initialize();
     rl_attempted_completion_function = complete;
@@ -171,7 +184,9 @@ static enum ctl_exit run_terminal(struct ctl *ctl)
     (void)printf("kvctl %s, connected to %s; \"help\" lists the commands\n", kv_version(),
                  kv_address(ctl->kv));
     while (!over) {
-        char *line = edit_line(ctl->database);
+        char prompt[24] = "kv> ";
+        if (ctl->database != 0) (void)snprintf(prompt, sizeof prompt, "kv[%d]> ", ctl->database);
+        char *line = can_edit ? edit_line(prompt) : read_line(ctl, prompt);
         if (line == NULL) {
             (void)fputc('\n', stdout);
             break;

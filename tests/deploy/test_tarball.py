@@ -225,6 +225,25 @@ class Tarball(unittest.TestCase):
         seen = set(self.kvctl("--nodes", "127.0.0.1:6379", "lock", "name", "--", "/env").stdout.splitlines())
         self.assertEqual(set(self.inside("/env").stdout.splitlines()), {line for line in seen if not line.startswith("KV")})
 
+    def test_the_shell_takes_utf8_with_and_without_a_locale(self):
+        self.start("a")
+        for key in "grüße", "日本":
+            ours, theirs = os.openpty()
+            with open(ours, "wb", buffering=0) as terminal, open(theirs, "rb") as device:
+                terminal.write(f"set {key} é\nexit\n".encode())
+                subprocess.run([*self.enter, f"{HOME}/bin/kvctl", "--nodes", "127.0.0.1:6379", "shell"], stdin=device,
+                               stdout=device, stderr=device, env=self.environment, timeout=60, check=True)
+            with Client(6379, 30) as client:
+                self.assertEqual("é".encode(), client.call("GET", key))
+            shutil.copytree("/usr/lib/locale/C.utf8", self.path("/usr/lib/locale/C.utf8"), dirs_exist_ok=True)
+
+    def test_kvctl_dumps_no_core_once_it_has_an_encrypted_temporary_file(self):
+        self.start("a")
+        command = ["prlimit", "--core=1000000", *self.enter, f"{HOME}/bin/kvctl", "--nodes", "127.0.0.1:6379", "import", "-"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, env=self.environment) as process:
+            process.stdin.write(b"REDIS0010" + bytes(4 << 20))  # This returns when kvctl has read most of it.
+            self.assertRegex(Path(f"/proc/{process.pid}/limits").read_text("ascii"), r"core file size +0 ")
+
     def test_links_keep_their_name_and_a_copy_is_explained(self):
         self.path("/current").symlink_to(HOME[1:])
         self.path("/usr/bin/redis-server").symlink_to("../../current/libexec/flashkv/redis-server")

@@ -48,8 +48,9 @@ static enum err flush(struct save *save, bool is_last, char *message)
     if (save->temporary == NULL) {
         err = save_output_write(&save->output, data, is_last, message);
     } else if (!temporary_file_append(save->temporary, data)) {
-        err = err_say(ERR_IO, message, "a temporary file in TMPDIR: cannot write: %s",
-                      strerror(errno));
+        err = err_say(ERR_IO, message,
+                      "cannot write a temporary file in %s: %s; set TMPDIR to another directory",
+                      temporary_root(), strerror(errno));
     }
     save->pending.size = 0;
     save->has_output_failed = err != OK;

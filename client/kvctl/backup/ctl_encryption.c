@@ -20,6 +20,7 @@ enum ctl_exit ctl_encryption_read_keys(const struct ctl *ctl, const struct ctl_a
         path = getenv("KVCTL_ENCRYPTION_KEY_FILE");
         if (path == NULL || path[0] == 0) return CTL_DONE;
     }
+    ctl_files_disable_core_dumps();
     const int code = small_file_read(path, MASTER_KEY_FILE_SIZE_MAX, &bytes);
     const enum err err = code != 0 ? master_key_unreadable(path, strerror(code), message)
                                    : master_key_parse(buf_slice(&bytes), path, masters, message);
@@ -53,9 +54,9 @@ bool ctl_encryption_lacks_recipient(const struct ctl_args *args)
     return args->options[CTL_RECIPIENT].data == NULL && args->options[CTL_PLAINTEXT].data == NULL;
 }
 
-bool ctl_encryption_is_on(const struct ctl *ctl)
+bool ctl_encryption_is_off(const struct ctl *ctl)
 {
     const struct kv_reply *status = NULL;
     return ctl_query(ctl->kv, "KV.STATUS", NULL, &status) == KV_OK &&
-           ctl_field_text(status, "encryption_key_id")[0] != 0;
+           ctl_field_text(status, "encryption_key_id")[0] == 0;
 }
