@@ -265,6 +265,22 @@ TEST(member, who_is_replaced_twice_is_expected_once)
     trio_close(&trio);
 }
 
+TEST(member, a_repeated_replace_spares_a_node_that_is_starting)
+{
+    trio_open(&trio);
+    freeze(&trio, 2);
+    trio_run(&trio, 500);
+    expect_answer(0, "KV.MEMBER REPLACE c", "ok");
+    trio_run(&trio, 500);
+    EXPECT_TRUE(ask(0, "KV.JOIN c 127.0.0.1:7103 77 2\r\n")[0] != '-');
+    for (int i = 0; i < 2; i++) {
+        expect_answer(0, "KV.MEMBER REPLACE c", "-REFUSED alive c has just joined");
+        trio_run(&trio, 3000);
+    }
+    expect_answer(0, "KV.MEMBER REPLACE c", "c is expected");
+    trio_close(&trio);
+}
+
 TEST(member, what_would_stop_the_cluster_is_refused)
 {
     trio_open(&trio);

@@ -18,6 +18,7 @@
 #include "node/server/util/context.h"
 #include "node/sharding/control/control_verdict.h"
 #include "raft/guard.h"
+#include "node/replication/membership/member_check_collect.h"
 
 #define DAY_SIZE 11u
 
@@ -495,6 +496,22 @@ void cmd_member_remove(struct eval *eval)
 
 /* ---- KV.MEMBER REPLACE ----------------------------------------------------------------------------------- */
 
+#define STARTUP_MS 5000u
+
+/* Between KV.JOIN and its first acknowledgment, a running node looks like a dead one. Replies if it returns true. */
+static bool is_starting(struct request *request, uint64_t id, const char *name)
+{
+    const struct core *core = request->core;
+    const struct member_check_watch *watch = core->member_check;
+    if (id != watch->joined_id || core->now_ms - watch->joined_ms >= STARTUP_MS ||
+        replica_match(core->shard->replica, id) > 0)
+        return false;
+    buf_printf(&request->text, "%s has just joined and is starting: check `kvctl member list`",
+               name);
+    (void)reject(request, "alive");
+    return true;
+}
+
 /* The replaced member is removed immediately. It no longer votes, so removing it costs no availability. */
 static bool remove_dead(struct request *request, const struct member_check_node *node,
                         struct conf_change *gone)
@@ -513,6 +530,7 @@ static bool remove_dead(struct request *request, const struct member_check_node 
                    node->name);
         return reject(request, "alive");
     }
+    if (is_starting(request, node->id, node->name)) return false;
     const enum member_check_answer answer = check_remove(request, node->id);
     if (answer != MEMBER_CHECK_OK) return reject(request, member_check_code(answer));
     *gone = row_of(request, node);
@@ -537,6 +555,8 @@ static void replace(struct request *request)
         (void)reject_unknown(request, name);
         return;
     } else {
+        if (other->state == CONF_CHANGE_MEMBER && is_starting(request, other->id, other->name))
+            return;
         gone = *other; /* The node was removed already, or is still expected. */
     }
     if (!admit(request) || !has_room(request)) return;
@@ -817,6 +837,8 @@ static void join(struct request *request)
         request->is_admitted = true; /* By the command that made the node expected. */
         /* The claim admits only one of two nodes with the same name. */
         if (row->state == CONF_CHANGE_EXPECTED) write_intent(request, &claimed, PUT);
+        request->core->member_check->joined_id = claimed.id;
+        request->core->member_check->joined_ms = request->core->now_ms;
         member_admission_reply(eval, claimed.id);
     }
 }

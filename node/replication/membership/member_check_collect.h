@@ -34,6 +34,7 @@ struct member_check_watch {
         uint64_t last;
     } past[MEMBER_CHECK_SAMPLES];                      /* sample n is at n % MEMBER_CHECK_SAMPLES */
     struct member_check_follower followers[PEERS_MAX]; /* indexed like struct peers */
+    uint64_t joined_id, joined_ms; /* the node that was last admitted by KV.JOIN, and when */
 };
 
 /* True if the leader should take a sample. A single node may stay idle for a long time, so a new leader takes its
