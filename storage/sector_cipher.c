@@ -68,8 +68,8 @@ static cipher_block skip_masks(cipher_block mask, uint64_t count)
     return (mask << count) ^ (cipher_block) { top ^ top << 1 ^ top << 2 ^ top << 7, carries[0] };
 }
 
-/* Computes the @masks of @count blocks of one sector, and XORs them with @data into @blocks. Each mask is the previous one
- * times x. Within a sector, all carries come from the first mask, so a step need not wait for them. */
+/* Computes the @masks of @count blocks of one sector, and XORs them with @data into @blocks. Each mask is the previous
+ * one times x. Within a sector, all carries come from the first mask, so a step need not wait for them. */
 static void mask_blocks(cipher_block mask, const uint8_t *data, uint64_t count, cipher_block *masks,
                         cipher_block *blocks)
 {

@@ -76,13 +76,13 @@ void store_files(struct store *store, void (*visit)(void *context, const struct 
 
 /* ---- pins ---------------------------------------------------------------------------------------- */
 
-/* A pin keeps replaced files readable until it is released or becomes void. The pin limit is the larger of the retention
- * and a quarter of the live data. Both functions return the pin, or 0 if there are STORE_PINS_MAX already. */
+/* A pin keeps replaced files readable until it is released or becomes void. The pin limit is the larger of the
+ * retention and a quarter of the live data. Both functions return the pin, or 0 if STORE_PINS_MAX exist. */
 #define STORE_PINS_MAX 144u
 /* For reads at old revisions: keeps all present and future files, and becomes void above the pin limit. */
 uint64_t store_pin(struct store *store);
-/* For snapshot transfers and backups (store_piece_begin()): keeps the files of the present manifest. Above the pin limit,
- * it becomes void only if disk space is low, since a transfer that restarts under the same load may never finish. */
+/* For snapshot transfers and backups (store_piece_begin()): keeps the files of the present manifest. Above the pin
+ * limit, it becomes void only if disk space is low: a transfer that restarts under the same load may never end. */
 uint64_t store_pin_manifest(struct store *store);
 /* A pin that is void or 0 is ignored. */
 void store_unpin(struct store *store, uint64_t pin);
