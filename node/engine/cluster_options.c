@@ -195,7 +195,7 @@ struct cluster_value cluster_options_read(const struct config *config, uint32_t 
     if (table[at].node_option != NULL) config_get(config, table[at].node_option, &text);
     /* As in Redis, CONFIG GET omits the flag n after A, although A does not include it. */
     if (at == ROW_EVENTS && (config->notify_events & CONFIG_EVENT_NEW) != 0 &&
-        memchr(text.data, 'n', text.size) == NULL)
+        (text.size == 0 || memchr(text.data, 'n', text.size) == NULL))
         buf_u8(&text, 'n');
     CHECK(text.size < sizeof value.text);
     if (text.size > 0) memcpy(value.text, text.data, text.size);

@@ -89,6 +89,7 @@ void indexer_log_sizes(struct indexer *indexer)
         return;
     uint32_t record_count = delete_orphans(indexer);
     INDEXER_EACH(index, &indexer->indexes) index_count += shard->config->other_shard_count + 1;
+    if (index_count == 0) return;
 
     INDEXER_EACH(index, &indexer->indexes)
     {

@@ -226,11 +226,13 @@ static struct chunk_buffer *buffer_for(struct string_key *string, uint64_t numbe
 static void write_chunks(struct string_key *string, uint64_t offset, struct slice bytes)
 {
     struct metadata *metadata = &string->chunks->metadata;
+    const uint64_t chunk_size = metadata->chunk_size;
+    CHECK(chunk_size > 0);
     for (uint64_t done = 0, size = 0; done < bytes.size; done += size) {
-        const uint64_t at = (offset + done) % metadata->chunk_size;
-        struct chunk_buffer *buffer = buffer_for(string, (offset + done) / metadata->chunk_size);
+        const uint64_t at = (offset + done) % chunk_size;
+        struct chunk_buffer *buffer = buffer_for(string, (offset + done) / chunk_size);
         uint8_t *target = buffer->bytes + at;
-        size = smaller(bytes.size - done, metadata->chunk_size - at);
+        size = smaller(bytes.size - done, chunk_size - at);
         if (memcmp(target, bytes.data + done, size) == 0) continue;
 
         if (at < buffer->used_size) metadata->bit_count -= bitmap_count(target, 0, 8 * size);

@@ -244,6 +244,7 @@ static enum err load_database(struct fetcher *fetcher, uint32_t at, uint32_t dat
     fetcher->selection.visit = put_page;
     if (err == OK)
         err = fetch_names(fetcher, space_of_elements(stored), BACKUP_SELECTION_PREFIXES, &ids);
+    fetcher->out = NULL;
     buf_close(&names);
     buf_close(&ids);
     return err;

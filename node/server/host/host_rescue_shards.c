@@ -32,6 +32,7 @@ static enum err load_keys(struct host_rescue_shards *shards, uint8_t id, char *m
 /* Moves those keys into the node's keyring file. */
 static enum err save_keys(struct host_rescue_shards *shards, uint8_t id, char *message)
 {
+    CHECK(shards->replicas[0] != NULL);
     struct host_disk *node = &shards->replicas[0]->disk;
     struct master_keys masters;
     char name[32];
