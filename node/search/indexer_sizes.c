@@ -89,12 +89,12 @@ void indexer_log_sizes(struct indexer *indexer)
         return;
     uint32_t record_count = delete_orphans(indexer);
     INDEXER_EACH(index, &indexer->indexes) index_count += shard->config->other_shard_count + 1;
-    if (index_count == 0) return;
 
     INDEXER_EACH(index, &indexer->indexes)
     {
         const uint64_t logged = logged_size(indexer, index);
         uint8_t value[RECORD_SIZE];
+        CHECK(index_count > 0);
         if (!is_outdated(index, logged, memory_index_limit(shard) / ERROR_SHARE / index_count))
             continue;
         if (logged == NO_RECORD && ++record_count > RECORDS_MAX) continue;
