@@ -269,7 +269,10 @@ static void judge(struct sim *sim, struct sim_large_client *client, const struct
         CHECK(count == SIM_LARGE_KEYS);
         for (uint32_t i = 2; i <= SIM_LARGE_KEYS; i++) {
             if (write_of(&reply[i]) != write_of(&reply[1]))
-                sim_fail(sim, "large: a read shows a part of a transaction");
+                sim_fail(sim,
+                         "large: a read shows a part of a transaction: write %" PRIu64
+                         " in value 1, %" PRIu64 " in value %u",
+                         write_of(&reply[1]), write_of(&reply[i]), i);
         }
         saw(sim, client, write_of(&reply[1]));
         break;
