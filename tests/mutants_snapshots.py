@@ -5,6 +5,13 @@ SCENARIOS = ["scenarios search."]
 
 MUTANTS = [
     (
+        "snapshot: it opens at an entry from a pause of expiry that has ended",
+        "node/engine/jobs/job_isolation.c",
+        "        jobs->resumed_ms = job->eval.shard->now.log_ms;\n",
+        "",
+        UNIT,
+    ),
+    (
         "snapshot: ranks include later elements",
         "node/engine/order.c",
         "    range->removed = part_of(past->newer, prefix);\n",

@@ -173,6 +173,30 @@ TEST(read_snapshot, keys_and_fields_expire_on_time_under_a_reader)
     end_with_fallbacks(0);
 }
 
+TEST(read_snapshot, keys_expire_together_although_a_pause_ends_before_the_snapshot_opens)
+{
+    begin();
+    repeat(6, "c('set', 'k' .. i, 1, 'px', 100)");
+    shard()->expiry.sweep_ms = UINT64_MAX;
+    fixture_client(&fixture, 2)->session->head.task.pauses_expiry = true;
+    begin_long(2, FOR_EVER);
+    pass(150);
+
+    fixture.disk.latency_min = fixture.disk.latency_max = 50;
+    /* The reader first deletes one key, in an entry that has the time of the pause. */
+    post(READER,
+         "eval_ro \"" SPIN "return redis.call('exists', 'k1', 'k2', 'k3', 'k4', 'k5', 'k6')\" 0");
+    UNTIL(job_of(READER) != NULL)
+    pass(5);
+    EXPECT_NE(shard()->jobs.paused_ms, 0);
+    job_drop(job_of(2));
+    fixture_client(&fixture, 2)->session->head.task.pauses_expiry = false;
+    EXPECT_TEXT(answer(READER), ":0 ");
+    EXPECT_TEXT(ask("script kill"), "+OK ");
+    EXPECT_BEGINS(answer(2), "-ERR");
+    end_with_fallbacks(0);
+}
+
 TEST(read_snapshot, a_read_lies_between_the_writes_of_its_connection)
 {
     begin();

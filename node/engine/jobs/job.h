@@ -73,6 +73,7 @@ struct jobs {
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
     uint64_t paused_batch; /* The newest batch to which such a job may have committed. */
+    uint64_t resumed_ms;   /* The log time at which the last such job ended. */
     /* A script of the current command has called TIME. */
     bool has_called_time;
     /* Keys read by scripts of the current command: u8 database, sized key. An empty key means all keys. */

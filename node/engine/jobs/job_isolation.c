@@ -254,7 +254,10 @@ void job_isolation_close(struct job *job)
     struct batches *batches = &job->eval.shard->batches;
     bool is_any_fixed = false;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
-    if (job->pauses_expiry) jobs->paused_batch = view_newest_batch(job->eval.shard);
+    if (job->pauses_expiry) {
+        jobs->paused_batch = view_newest_batch(job->eval.shard);
+        jobs->resumed_ms = job->eval.shard->now.log_ms;
+    }
     job->pauses_expiry = job->is_time_fixed = false;
     jobs->paused_ms = 0;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {

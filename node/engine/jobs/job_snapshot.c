@@ -134,16 +134,23 @@ static bool has_unlogged_expiry(struct shard *shard, uint8_t database, struct mo
     return false;
 }
 
+/* Entries from a pause of expiry delete some expired keys, but their stamps keep the others alive. The newest applied
+ * entry can be one of them even after the pause. */
+static bool may_be_partly_expired(struct shard *shard, uint8_t database)
+{
+    const uint64_t end_ms = shard->jobs.paused_ms != 0 ? shard->now.log_ms : shard->jobs.resumed_ms;
+    return end_ms > store_moment(shard->store).log_ms &&
+           has_unlogged_expiry(shard, database, moment_of(end_ms, shard->expiry.offset_ms));
+}
+
 void job_snapshot_begin(struct job *job)
 {
     if (traits_is_search(job->eval.command)) return;
     struct shard *shard = job->eval.shard;
-    const struct moment begun = shard->now;
     job_snapshot_await(job);
     const struct read_snapshot_scope scope = scope_of(&job->eval);
     /* The inline attempt of a command on one key has deleted that key if it was expired. */
-    if (shard->jobs.paused_ms != 0 && scope.prefix.size == 0 &&
-        has_unlogged_expiry(shard, scope.database, begun))
+    if (scope.prefix.size == 0 && may_be_partly_expired(shard, scope.database))
         task_exit(&job->eval, TASK_WAITS);
     job_snapshot_attach(job, read_snapshot_open(shard, scope));
     job->checks_keys = true;
