@@ -1,6 +1,7 @@
 """Bugs that `sim --races` must find, in the format of mutants.py. Most omit a rule of docs/internals/validated-reads.md.
 
 Scenarios find most of them too. These rows show that random seeds do, so that new seeds can find unknown bugs of the kind.
+A race that seeds reach too rarely names a deterministic test instead.
 """
 from mutants_seeds import RACES as SEEDS
 
@@ -39,7 +40,12 @@ MUTANTS = [
     ("races, cache: a write lock invalidates nothing", "node/pubsub/tracking/tracking_log.c",
      "tracking_changed(core, key, 0);", "(void)key;", MORE_SEEDS),
     ("races, cache: an invalidation waits for a scan that has no output yet", "node/pubsub/push.c",
-     " && session->head.has_query_output", "", MORE_SEEDS),
+     " && session->head.has_query_output", "", ["test_tracking"]),
+    ("races, cache: a stopping node dismisses a client whose reply is held", "node/server/drain.c",
+     "if (reply_holds_delays(&core->sessions->reply_holds, session)) continue;", "", ["test_tracking"]),
+    ("races, cache: a closing connection gets no invalidation", "node/pubsub/tracking/tracking.c",
+     "push_send_ahead(core, push_of(session), text);", "",
+     ["scenarios twopc_tracking.invalidation_overtakes_the_last"]),
     ("races, overload: nothing is shed", "node/server/abandon.c",
      "if (stalled_count == 0) return;", "return;", MORE_SEEDS),
 ]

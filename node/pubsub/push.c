@@ -183,6 +183,14 @@ void push_send(struct core *core, struct push *push, struct push_text *text)
     note_sent(core, push->session);
 }
 
+void push_send_ahead(struct core *core, struct push *push, const struct push_text *text)
+{
+    if (!reply_holds_delays(&core->sessions->reply_holds, push->session)) return;
+    push->urgent.new_size += text->size;
+    push_urgent_add(push, slice_of(text->bytes, text->size));
+    sessions_mark_dirty(core, push->session);
+}
+
 void push_send_large(struct core *core, struct push *push, struct push_text *text)
 {
     text->is_large = true;

@@ -84,6 +84,9 @@ const char *push_refusal(const struct session *session, const struct command *co
 struct push_text *push_make(struct core *core, struct slice bytes);
 struct push_text *push_join(struct core *core, const struct slice *parts, uint32_t count);
 void push_send(struct core *core, struct push *push, struct push_text *text);
+/* Sends an urgent message to a closing session, ahead of the replies that keep it open, if any. Nothing may follow its
+ * last reply, which can be truncated. */
+void push_send_ahead(struct core *core, struct push *push, const struct push_text *text);
 /* Holds @text until the client has read its output and there is space for a copy, as for a large value
  * (output_limit.h). Many copies at once would exceed max-output. */
 void push_send_large(struct core *core, struct push *push, struct push_text *text);

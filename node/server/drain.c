@@ -30,6 +30,8 @@ void drain_with_replies(struct core *core)
         if (session->closing || session_is_upstream(session) || session->sent == session->released)
             continue;
         if (!has_all_replies(session) || !is_between_operations(session)) continue;
+        /* The invalidations that a held reply waits for must still be appended. */
+        if (reply_holds_delays(&core->sessions->reply_holds, session)) continue;
         session->closing = true;
         if (net->client_cork != NULL && !session->departure.is_reset)
             net->client_cork(net->context, session->connection);

@@ -221,6 +221,20 @@ TEST(tracking, a_transaction_whose_commands_are_packed_is_tracked)
     fixture_close(&fixture);
 }
 
+TEST(tracking, an_invalidation_overtakes_a_scan_that_has_no_output_yet)
+{
+    struct fixture fixture;
+    open_tracking(&fixture, "CLIENT TRACKING ON");
+    does(&fixture, 0, "EVAL \"for i=1,50000 do redis.call('set',i,i) end\" 0");
+    fixture_run(&fixture, 1000);
+    does(&fixture, 1, "GET a");
+    fixture_put(&fixture, 1, "KEYS *x\r\n");
+    fixture_put(&fixture, 0, "SET a 1\r\n");
+    fixture_run(&fixture, 500);
+    GOT(1, DROP("a") "*0\r\n");
+    fixture_close(&fixture);
+}
+
 /* ---- three nodes ------------------------------------------------------------------------------------------------- */
 
 static void open_follower(struct trio *trio, const char *line)
@@ -345,6 +359,23 @@ TEST(tracking, a_held_reply_is_sent_with_a_full_invalidation_when_the_leader_is_
     trio_stop_first(&trio);
     trio_run(&trio, TRACKING_HOLD_TIMEOUT_MS + 10);
     EXPECT_TEXT(heard(&trio, 1), OK_TEXT DROP_ALL);
+    trio_close(&trio);
+}
+
+TEST(tracking, a_stopping_node_sends_the_invalidation_with_its_last_reply)
+{
+    struct trio trio;
+    open_follower(&trio, "CLIENT TRACKING ON\r\n");
+    struct core *core = core_at(&trio, 1);
+    /* The follower holds the reply until it has a read index. */
+    core_at(&trio, 0)->peers->self_level = WIRE_LEVEL_TYPES;
+    (void)trio_ask(&trio, 1, "GET a\r\n", 50);
+    core_stop(core, core->now_ms);
+    for (int i = 0; i < 2000 && core->stage < CORE_DISMISSING; i++)
+        (void)trio_ask(&trio, 1, "PING\r\n", 5);
+    EXPECT_EQ(core->stage, CORE_DISMISSING);
+    EXPECT_TEXT(first_output(&trio, 1, "SET a 1\r\n"), OK_TEXT DROP("a"));
+    EXPECT_EQ(core->sessions->count, 0);
     trio_close(&trio);
 }
 

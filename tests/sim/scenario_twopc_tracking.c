@@ -126,18 +126,30 @@ static void expect_next_reply(struct sim_session *cache, const char *expected)
     EXPECT_TEXT(reply, expected);
 }
 
-TEST(twopc_tracking, invalidation_overtakes_a_reply_that_waits_for_a_quorum)
+/* The first of @lines is a write that waits for its quorum. */
+static void expect_overtaken(const char *lines)
 {
     struct sim *sim = begin(77);
     struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
     fill(cache);
     for (uint32_t to = 1; to < 3; to++) sim->net.link_delay[BYSTANDER][0][to] = 120 * SIM_MS;
-    sim_session_send(cache, "SET b 1");
+    sim_session_send(cache, "%s", lines);
     write_at_once(sim, "SET p 1");
     EXPECT_TEXT(sim_session_receive(cache, 1), INVALIDATE "*1\r\n" ONE(p));
     EXPECT_TEXT(receive(cache), OK_REPLY);
     memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
     scenario_end(sim);
+}
+
+TEST(twopc_tracking, invalidation_overtakes_a_reply_that_waits_for_a_quorum)
+{
+    expect_overtaken("SET b 1");
+}
+
+TEST(twopc_tracking, invalidation_overtakes_the_last_replies_of_a_connection)
+{
+    expect_overtaken("SET b 1\r\nQUIT");
+    expect_overtaken("SET b 1\r\n*x");
 }
 
 TEST(twopc_tracking, invalidation_overtakes_a_stale_reply_and_follows_it_too)

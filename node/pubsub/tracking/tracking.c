@@ -147,7 +147,11 @@ static void send_to(struct core *core, struct session *session, struct buf *mess
     text->is_invalidation = true;
     text->is_urgent = is_urgent;
     core->tracking->left -= MESSAGE_UNITS + (int64_t)(message->size / WORK_BYTES_PER_TRACKING_UNIT);
-    if (!session->closing) push_send(core, push_of(session), text);
+    if (!session->closing) {
+        push_send(core, push_of(session), text);
+    } else if (is_urgent) {
+        push_send_ahead(core, push_of(session), text);
+    }
     push_release(core, text);
     buf_close(message);
 }

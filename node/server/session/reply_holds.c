@@ -71,6 +71,11 @@ uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct sess
     return end > session->sent ? end - session->sent : 0;
 }
 
+bool reply_holds_delays(const struct reply_holds *holds, const struct session *session)
+{
+    return session->sent + reply_holds_sendable(holds, session) < session_end(session);
+}
+
 /* A wait and a hold begin with a reply. Only a limit can fall between the pieces of a streamed one. */
 bool reply_holds_is_between_replies(const struct reply_holds *holds, const struct session *session,
                                     uint64_t end)

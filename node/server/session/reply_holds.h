@@ -47,6 +47,8 @@ void reply_holds_add(struct reply_holds *holds, const struct session *session,
 struct reply_hold *reply_holds_find(const struct reply_holds *holds, const struct session *session);
 /* Returns how many of the released bytes of @session may be sent. */
 uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session);
+/* Returns whether some output of @session is held or not yet released. */
+bool reply_holds_delays(const struct reply_holds *holds, const struct session *session);
 /* True if @end, up to which the output may be sent, cannot be inside a reply. More output must follow it. */
 bool reply_holds_is_between_replies(const struct reply_holds *holds, const struct session *session,
                                     uint64_t end);
