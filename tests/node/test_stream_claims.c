@@ -57,6 +57,19 @@ TEST(stream_claims, a_backdated_entry_reaches_the_second_reader_after_the_first_
     stage_close(&stage);
 }
 
+TEST(stream_claims, a_backdated_entry_reaches_a_reader_behind_one_with_a_longer_idle_time)
+{
+    struct stage stage;
+    stage_open(&stage, 0);
+    (void)ask(&stage, 0, DELIVERED);
+    EXPECT_TEXT(ask(&stage, 1, CLAIM("d", "900000")), "");
+    EXPECT_TEXT(ask(&stage, 2, CLAIM("e", "60000")), "");
+    EXPECT_TEXT(ask(&stage, 0, "XCLAIM s g c 0 1 IDLE 70000 JUSTID"), "*1 1-0");
+    EXPECT_BEGINS(got(&stage, 2), FIRST "700");
+    EXPECT_TEXT(got(&stage, 1), "");
+    stage_close(&stage);
+}
+
 static uint64_t subkey_count(struct stage *stage)
 {
     return keydir_count(store_keydir(core_of(stage, 2)->shard->store, space_of_elements(0)));
