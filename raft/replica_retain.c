@@ -1,6 +1,7 @@
 /* What a leader retains for peers that were offered a snapshot: the snapshot's files, and the log after it. Without
- * that log, a peer would need snapshot after snapshot. The retained data grows with every write, so nothing is
- * retained for a peer that makes no progress: a peer that is out of disk space would never catch up with the growth. */
+ * that log, a peer would need snapshot after snapshot. The retained data grows with every write, so an offer that
+ * is not accepted expires after an election timeout: a peer that is out of disk space would never catch up with the
+ * growth. */
 #include "raft/replica_inner.h"
 #include "storage/store_space.h"
 
@@ -27,6 +28,7 @@ static void retain_begin(struct replica *replica, struct replica_retained *retai
 {
     retained->index = snapshot_index_of(retained);
     retained->ms = replica->now_ms;
+    retained->begin_ms = replica->now_ms;
     retained->pin = store_pin_manifest(replica->store);
 }
 
@@ -38,11 +40,16 @@ static void retain_end(struct replica *replica, struct replica_retained *retaine
     retained->is_abandoned = true;
 }
 
+static bool is_offer_expired(const struct replica *replica, const struct replica_retained *retained)
+{
+    return retained->is_abandoned &&
+           replica->now_ms - retained->offer_ms >= replica->config.election_timeout_ms;
+}
+
 bool replica_retain_may_offer(struct replica *replica, const struct peer *peer)
 {
     const struct replica_retained *retained = retain_of(replica, peer);
-    return !retained->is_abandoned ||
-           replica->now_ms - retained->offer_ms >= replica->config.election_timeout_ms;
+    return !retained->is_abandoned || is_offer_expired(replica, retained);
 }
 
 /* A peer without room for the snapshot ignores it. Such offers are an election timeout apart. */
@@ -62,9 +69,11 @@ void replica_retain_offered(struct replica *replica, const struct peer *peer, ui
     struct replica_retained *retained = retain_of(replica, peer);
     retained->offered = base;
     retained->offer_ms = replica->now_ms;
-    if (retained->is_abandoned && peer->is_connected) note_ignored(replica, retained);
+    if (retained->is_abandoned) retain_end(replica, retained);
+    if (!peer->is_connected) return;
+    if (retained->is_abandoned) note_ignored(replica, retained);
     /* A peer that is still receiving an older snapshot drops this offer, and will need the log after the older one. */
-    if (retained->index == 0 && !retained->is_abandoned && peer->is_connected)
+    if (retained->index == 0 && (!retained->is_abandoned || retained->taken == 0))
         retain_begin(replica, retained);
 }
 
@@ -74,6 +83,7 @@ void replica_retain_requested(struct replica *replica, const struct peer *peer)
     const uint64_t last = store_last_index(replica->store);
     retained->ms = replica->now_ms;
     retained->ignored_count = 0;
+    if (retained->index != 0) retained->is_abandoned = false;
     if (retained->index != 0 || retained->offered == 0) return;
     /* The log after the snapshot is gone, so the peer will need another snapshot. */
     if (snapshot_index_of(retained) + 1 < store_first_index(replica->store)) return;
@@ -97,7 +107,10 @@ bool replica_retain_rejected(struct replica *replica, const struct peer *peer,
         return false;
     }
     if (base == 0 || message->held_index >= base) return false;
-    if (retained->index != 0) retain_end(replica, retained);
+    if (retained->index == 0) return true;
+    /* The peer may have sent this before the latest offer arrived, so what that offer needs stays until it expires. */
+    retained->is_abandoned = true;
+    if (retained->begin_ms != retained->offer_ms) retain_end(replica, retained);
     return true;
 }
 
@@ -116,10 +129,12 @@ static COLD void track_progress(struct replica *replica, uint32_t place)
     if (retained->index != 0 && match > retained->index) {
         store_unpin(replica->store, retained->pin); /* The snapshot is installed. */
         retained->pin = 0;
+        retained->is_abandoned = false;
         retained->index = match;
         retained->ms = replica->now_ms;
     }
-    const bool is_expired = replica->now_ms - retained->ms >= RETAIN_MS ||
+    const bool is_expired = is_offer_expired(replica, retained) ||
+                            replica->now_ms - retained->ms >= RETAIN_MS ||
                             store_last_index(replica->store) - retained->index > RETAIN_ENTRIES_MAX;
     if (retained->index != 0 && is_expired) retain_end(replica, retained);
     if (replica_role(replica) != REPLICA_LEADER || match >= store_base(replica->store).index) {

@@ -193,6 +193,54 @@ TEST(install, f11_nothing_is_kept_for_a_node_that_gave_up)
     }
 }
 
+/* Compaction replaces the files of a snapshot before the late node's first request for them arrives. */
+static struct sim *begin_distant(uint64_t seed)
+{
+    struct sim *sim = begin_late(seed);
+    for (uint32_t i = 0; i < 2; i++)
+        sim->net.link_delay[0][i][2] = sim->net.link_delay[0][2][i] = 50 * SIM_MS;
+    EXPECT_TRUE(sim_start(sim, 2));
+    return sim;
+}
+
+static void expect_first_transfer_succeeds(struct sim *sim)
+{
+    static char line[6100] = "SET fill0 ";
+    const uint64_t reopens = sim->counts.reopens;
+    const uint32_t leader = sim_leader(sim);
+    for (uint32_t i = 0; i < 5000 && sim->counts.reopens == reopens; i++) {
+        line[8] = (char)('0' + i % 7);
+        scenario_noise(line + 10, 6000, i);
+        EXPECT_TEXT(sim_ask(sim, leader, 1000, line), "+OK\r\n");
+    }
+    EXPECT_EQ(sim->counts.installs, 1);
+    sim_run_converge(sim);
+    EXPECT_EQ(sim->counts.installs, 1); /* The log after the snapshot was retained too. */
+}
+
+TEST(install, a_transfer_survives_sustained_overwrites)
+{
+    for (uint64_t seed = 81; seed <= 83; seed++) {
+        struct sim *sim = begin_distant(seed);
+        expect_first_transfer_succeeds(sim);
+        scenario_end(sim);
+    }
+}
+
+TEST(install, a_transfer_after_an_ignored_offer_survives_sustained_overwrites)
+{
+    for (uint64_t seed = 84; seed <= 86; seed++) {
+        struct sim *sim = begin_distant(seed);
+        struct sim_disk *disk = &sim->nodes[2].disk;
+        disk->capacity = sim_disk_used(disk) + MIB;
+        sim_run_for(sim, 1500);
+        EXPECT_TRUE(refused_by(sim, 2) > 0);
+        disk->capacity = UINT64_MAX;
+        expect_first_transfer_succeeds(sim);
+        scenario_end(sim);
+    }
+}
+
 /* A comparison that somebody asked for waits for a node that is just taking over the others' state. */
 TEST(install, a_comparison_waits_for_a_node_that_receives_the_state)
 {
