@@ -199,6 +199,13 @@ MUTANTS = [
         ["test_long_members"],
     ),
     (
+        "pins: a rejection that crosses an offer releases the snapshot",
+        "raft/replica_retain.c",
+        "if (retained->begin_ms != retained->offer_ms) retain_end",
+        "retain_end",
+        ["scenarios install.a_transfer"],
+    ),
+    (
         "pins: a transfer loses its files although the disk has space",
         "storage/store_pins.c",
         " && store_is_space_low(store)",
