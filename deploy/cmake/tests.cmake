@@ -152,7 +152,7 @@ if(CALLGRIND_FOLDER AND NOT KV_SANITIZE AND KV_LTO)
   target_link_libraries(countbench PRIVATE ${test_libraries} PkgConfig::CMOCKA)
 endif()
 # The same for `tests/bench/commands growth`.
-if(CALLGRIND_FOLDER AND NOT KV_SANITIZE)
+if(CALLGRIND_FOLDER AND NOT KV_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   add_executable(countpipe tests/bench/countpipe.c)
   target_link_libraries(countpipe PRIVATE ${test_libraries})
 endif()
