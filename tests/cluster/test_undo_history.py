@@ -168,11 +168,20 @@ class Compaction(UndoTest):
 
     def test_a_value_that_compaction_has_removed_is_reported(self):
         with Cluster(1, **SMALL) as cluster, cluster.nodes[0].client(60) as client:
-            client.call("SET", "k", "v" * 100)
+            value = os.urandom(50000)  # Compaction leaves a table alone that has little garbage.
+
+            def is_removed():
+                """The node deletes replaced files after the compaction has ended."""
+                try:
+                    return not any(value in path.read_bytes() for path in Path(cluster.nodes[0].data).glob("shard-*/0*"))
+                except FileNotFoundError:
+                    return False
+            client.call("SET", "k", value)
             for _ in range(60):
                 client.call("SET", "churn", os.urandom(50000))
             client.call("DEL", "k")
             self.kvctl(cluster, "compact")
+            wait_until("no file has the value", is_removed, 20)
             output = self.kvctl(cluster, "undo", "key", "k", "--yes", code=REFUSED)
             self.assertIn("--source", output)
             self.assertIsNone(client.call("GET", "k"))
