@@ -279,6 +279,15 @@ static void give_up_if_final(struct kv_conn *conn, enum kv_socket_status status)
     }
 }
 
+/* A retry that only ran into the call's deadline says less about the nodes than the previous error. */
+static bool is_interrupted_retry(const struct kv_async *async, enum kv_socket_status status,
+                                 int64_t now)
+{
+    return status == KV_SOCKET_TIMEOUT && async->dial_failures >= async->nodes.count &&
+           left_ms(async, now) <= 0 &&
+           now - async->dial_ready_ms < async->options.connect_timeout_ms;
+}
+
 void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status)
 {
     struct kv_async *async = conn->async;
@@ -305,8 +314,10 @@ void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status)
         async->avoid_until_ms = now + AVOID_MS;
         return;
     }
-    (void)snprintf(async->why, sizeof async->why, "no node can be reached; %.*s",
-                   KV_MESSAGE_SIZE - 32, conn->why);
+    if (!is_interrupted_retry(async, status, now)) {
+        (void)snprintf(async->why, sizeof async->why, "no node can be reached; %.*s",
+                       KV_MESSAGE_SIZE - 32, conn->why);
+    }
     kv_log(&async->log, "%s", conn->why);
     async->nobody_count = status == KV_SOCKET_NOBODY ? async->nobody_count + 1 : 0;
     async->nodes.next++;

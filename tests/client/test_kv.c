@@ -383,6 +383,24 @@ TEST(kv, a_read_without_an_answer_is_asked_elsewhere)
     expect_read_elsewhere(FAKE_REPLY, "-LOADING\r\n");
 }
 
+TEST(kv, a_retry_that_the_deadline_interrupts_does_not_hide_the_error)
+{
+    struct fake fake = {.plays_hello = true};
+    struct kv *kv = NULL;
+    fake_start(&fake);
+    fake_step(&fake, FAKE_CLOSE, "-LOADING repairing\r\n");
+    fake_step(&fake, FAKE_SILENT, NULL);
+    struct kv_options options;
+    kv_options_init(&options);
+    options.nodes = fake.address;
+    options.timeout_ms = 700;
+    options.connect_timeout_ms = 60000;
+    EXPECT_EQ(kv_connect(&options, &kv), KV_ERR_TIMEOUT);
+    if (strstr(kv_message(kv), "repairing") == NULL) fail_msg("%s", kv_message(kv));
+    kv_close(kv);
+    fake_stop(&fake);
+}
+
 TEST(kv, a_read_that_nobody_answers_ends_at_the_deadline)
 {
     struct fake fake = {0};
