@@ -57,6 +57,7 @@ bool ctl_encryption_lacks_recipient(const struct ctl_args *args)
 bool ctl_encryption_is_off(const struct ctl *ctl)
 {
     const struct kv_reply *status = NULL;
-    return ctl_query(ctl->kv, "KV.STATUS", NULL, &status) == KV_OK &&
-           ctl_field_text(status, "encryption_key_id")[0] == 0;
+    if (ctl_query(ctl->kv, "KV.STATUS", NULL, &status) != KV_OK)
+        return strstr(kv_message(ctl->kv), "unknown command") != NULL; /* The server is Redis. */
+    return ctl_field_text(status, "encryption_key_id")[0] == 0;
 }
