@@ -22,10 +22,11 @@ declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528 [release-0.3
 
 # build_release_before [NAME]: the programs of that release, in build/NAME/bin/. They are built from the history of this
 # repository; where that is missing, as in a shallow clone or an archive of the sources, there are none afterwards, and
-# the output says so.
+# the output says so. Benchmarks need NAME-optimized, which has the release's own compiler options.
 build_release_before() {
     local name=${1:-release-before} commit
     local folder=build/$name
+    name=${name%-optimized}
     if ! commit=$(git rev-parse --verify --quiet "${releases[$name]}^{commit}"); then
         echo "SKIPPED the release before: the history of these sources lacks its commit ${releases[$name]}"
         echo '0 passed, 0 failed'
@@ -40,6 +41,7 @@ build_release_before() {
     # The tests with 0.2 and 0.3 move little data, so compile time matters more than speed. -w omits the warnings of an
     # optimization level that the release was never built with.
     [ "$name" = release-before ] || options+=(-DKV_OPTIMISE=g '-DCMAKE_C_FLAGS=-gtoggle -w')
+    [[ $folder != *-optimized ]] || options=(-DKV_TESTS=OFF -DCMAKE_C_COMPILER=gcc -DCMAKE_C_FLAGS=-gtoggle)
     rm -rf "$folder" && mkdir -p "$folder/source" &&
         git archive "$commit" | tar -x -C "$folder/source" &&
         configure "$folder" -S "$folder/source" --preset release "${options[@]}" &&

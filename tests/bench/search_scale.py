@@ -24,8 +24,9 @@ def groupby(options: argparse.Namespace, cluster: Cluster) -> Iterator[Row]:
     def rate(node: Node) -> float:
         return per_cpu_second(count, lambda: aggregate(node), node.process.pid)
 
-    build_release("release-0.4")
-    with cluster_of(os.path.join(harness.TOP, "build/release-0.4/bin"), park=60000) as released:
+    release = "release-0.4" if options.quick else "release-0.4-optimized"
+    build_release(release)
+    with cluster_of(os.path.join(harness.TOP, "build", release, "bin"), park=60000) as released:
         new, old = cluster.leader(), released.start().leader()
         for node in new, old:
             with node.client(600) as client:
