@@ -291,7 +291,7 @@ def benchmarks() -> Iterator[tuple[str, Step]]:
         "bench": "run --smoke --systems flashkv,etcd,redis",
         "delay": "run --smoke --delay 1 --seconds 1 --points set:1,get:1",
         "queues": "queues --quick --systems flashkv,redis",
-        "commands": "commands sizes --peer redis --scales 10 --rounds 1 --only ^(hash|old-list|json):",
+        "commands": "commands sizes --peer redis --scales 10 --rounds 1 --only ^(hash|old-list|json|claiming-group|idempotent-producers):|BITOP",
         "survey": "commands survey --peer redis --rounds 1 --only INCR|script --chart build/command-survey.svg",
         "shards": "shards --quick",
         "load": "load --quick",
