@@ -5,6 +5,13 @@ SCENARIOS = ["scenarios search."]
 
 MUTANTS = [
     (
+        "snapshot: a search opens it during a pause of expiry",
+        "node/engine/jobs/job_snapshot.c",
+        "    open_scope(job, scope, false);\n",
+        "    open_scope(job, scope, true);\n",
+        UNIT,
+    ),
+    (
         "snapshot: it opens at an entry from a pause of expiry that has ended",
         "node/engine/jobs/job_isolation.c",
         "        jobs->resumed_ms = job->eval.shard->now.log_ms;\n",

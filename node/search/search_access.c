@@ -119,7 +119,7 @@ static void open_snapshot(const struct search *search)
 {
     struct eval *eval = search->eval;
     job_snapshot_await(eval->job);
-    job_snapshot_attach(eval->job, read_snapshot_open(eval->shard, find_running(search)->scope));
+    job_snapshot_open(eval->job, find_running(search)->scope);
 }
 
 /* Pins the index between two documents, once it has passed the snapshot. */

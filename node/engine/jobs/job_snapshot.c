@@ -143,16 +143,26 @@ static bool may_be_partly_expired(struct shard *shard, uint8_t database)
            has_unlogged_expiry(shard, database, moment_of(end_ms, shard->expiry.offset_ms));
 }
 
+static void open_scope(struct job *job, struct read_snapshot_scope scope, bool is_one_key)
+{
+    struct shard *shard = job->eval.shard;
+    /* The inline attempt of a command on one key has deleted that key if it was expired. */
+    if (!is_one_key && may_be_partly_expired(shard, scope.database))
+        task_exit(&job->eval, TASK_WAITS);
+    job_snapshot_attach(job, read_snapshot_open(shard, scope));
+}
+
+void job_snapshot_open(struct job *job, struct read_snapshot_scope scope)
+{
+    open_scope(job, scope, false);
+}
+
 void job_snapshot_begin(struct job *job)
 {
     if (traits_is_search(job->eval.command)) return;
-    struct shard *shard = job->eval.shard;
     job_snapshot_await(job);
     const struct read_snapshot_scope scope = scope_of(&job->eval);
-    /* The inline attempt of a command on one key has deleted that key if it was expired. */
-    if (scope.prefix.size == 0 && may_be_partly_expired(shard, scope.database))
-        task_exit(&job->eval, TASK_WAITS);
-    job_snapshot_attach(job, read_snapshot_open(shard, scope));
+    open_scope(job, scope, scope.prefix.size != 0);
     job->checks_keys = true;
 }
 

@@ -14,8 +14,10 @@ bool job_snapshot_is_wanted(const struct eval *eval);
 bool job_reads_snapshot(const struct job *job); /* NULL is allowed. */
 
 /* A search calls these itself; other commands have their snapshot from the start. The first pauses until the applied
- * state is recent enough. The second takes over @snapshot, in which the caller has made sure that no key is locked. */
+ * state is recent enough. The second opens a snapshot of that state, or restarts the command. */
 void job_snapshot_await(struct job *job);
+void job_snapshot_open(struct job *job, struct read_snapshot_scope scope);
+/* Takes over an existing @snapshot, in which the caller has made sure that no key is locked. */
 void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot);
 /* Keeps that snapshot for a short time after the job, for another command of the same read. */
 void job_snapshot_renew(const struct job *job);
