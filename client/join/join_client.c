@@ -52,7 +52,7 @@ static void set_credentials(const struct config *config, struct kv_options *opti
 }
 
 enum err join_client_await_admission(const struct config *config, uint64_t directory_id,
-                                     struct buf *admission)
+                                     struct host_keys *keys, struct buf *admission)
 {
     struct kv_options options;
     struct kv *kv = NULL;
@@ -78,6 +78,7 @@ enum err join_client_await_admission(const struct config *config, uint64_t direc
             (void)snprintf(logged, sizeof logged, "%s", text);
         }
         uv_sleep(RETRY_MS); /* Signals end the wait (host_signal.h). */
+        host_keys_poll(keys);
     }
     kv_close(kv);
     return OK;

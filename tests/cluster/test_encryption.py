@@ -274,6 +274,16 @@ class Rotation(Case):
         self.key_file.write_text(f"{self.key}\n{second}\n")
         self.refuses(down, "wrong key")
 
+    def test_a_node_rotates_while_it_waits_to_join(self):
+        cluster, key = self.cluster(), secrets.token_hex(32)
+        new = cluster.joiner("node2").start()
+        wait_until("the node waits", lambda: "waiting to join" in new.log())
+        self.key_file.write_text(key)
+        wait_until("the node rotates", lambda: key_id(key) in new.log())
+        done = cluster.kvctl("member", "add", new.name, f"{new.host}:{new.peer_port}", "--wait", timeout=PATIENCE)
+        self.assertEqual(0, done.returncode, done)
+        self.wait_key([new], key)
+
     def test_f11_a_rotation_waits_for_a_valid_key_and_for_space(self):
         mount = self.enterContext(harness.Mount(str(self.folder / "disk"), "tmpfs", 16 << 20))
         cluster, new = self.cluster(data_root=[mount.path]), secrets.token_hex(32)
@@ -363,8 +373,9 @@ class Tools(Case):
         self.assertTrue(NAME.decode() in done.stdout and key_id(self.key) in done.stdout)
 
     def test_the_shell_keeps_no_history_file(self):
-        for key_file in self.key_file, None:
+        for key_file, rule in (self.key_file, "+kv.status"), (self.key_file, "-kv.status"), (None, "+kv.status"):
             cluster = self.cluster(encryption_key_file=key_file)
+            cluster.nodes[0].call("ACL", "SETUSER", "default", rule)
             ours, theirs = os.openpty()
             with open(ours, "r+b", buffering=0) as terminal, open(theirs, "rb") as device, subprocess.Popen(
                     archiving.command(cluster, "shell"), stdin=device, stdout=device,

@@ -10,12 +10,16 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/join_client.h"
 
-static enum err join(struct disk *disk, const struct config *config, uint64_t random, char *message)
+static enum err join(struct host_disk *host_disk, const struct config *config, uint64_t random,
+                     char *message)
 {
+    struct disk *disk = &host_disk->disk;
+    struct host_keys keys;
+    host_keys_init(&keys, config->encryption_key_file, disk, &host_disk->keyring);
     uint64_t directory_id = 0;
     struct buf admission = {0};
     enum err err = admission_begin(disk, random, &directory_id);
-    if (err == OK) err = join_client_await_admission(config, directory_id, &admission);
+    if (err == OK) err = join_client_await_admission(config, directory_id, &keys, &admission);
     if (err == OK) err = exposure_guard(disk);
     /* An empty log has no users and would admit every client. */
     if (err == OK &&
@@ -24,6 +28,7 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     if (err == OK) err = admission_apply(disk, config->name, directory_id, buf_slice(&admission));
     buf_close(&admission);
     if (err == OK) {
+        host_keys_poll(&keys); /* The directory is about to be opened again. */
         host_log_printf(1, "joined", "%s was admitted to the cluster", config->name);
     } else {
         (void)snprintf(message, ERR_MESSAGE_SIZE, "join: %s",
@@ -35,11 +40,11 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
 
 /* ---- data directory -------------------------------------------------------------------------------------- */
 
-static enum err prepare(struct disk *disk, const struct config *config, uint64_t random,
+static enum err prepare(struct host_disk *disk, const struct config *config, uint64_t random,
                         bool *is_removed, char *message)
 {
     char text[REMOVAL_TEXT_SIZE];
-    enum err err = removal_read(disk, text);
+    enum err err = removal_read(&disk->disk, text);
     if (err != OK && err != ERR_NOT_FOUND) return err;
     if (err == OK && config->join[0] == 0) {
         *is_removed = true;
@@ -47,7 +52,7 @@ static enum err prepare(struct disk *disk, const struct config *config, uint64_t
                         "%s. To let this node join as a new one, start it with --join", text);
         return OK;
     }
-    err = removal_forget(disk);
+    err = removal_forget(&disk->disk);
     return err == OK ? join(disk, config, random, message) : err;
 }
 
@@ -59,7 +64,7 @@ int host_join_run(const struct config *config, uint64_t random, bool *is_removed
     if (!is_joining && !host_files_exists(config->data, REMOVAL_FILE)) return 0;
     enum err err = host_disk_open_node(&disk, config->data, config->encryption_key_file, message);
     if (err != OK) return host_disk_exit_code(err);
-    err = prepare(&disk.disk, config, random, is_removed, message);
+    err = prepare(&disk, config, random, is_removed, message);
     host_disk_close(&disk);
     if (err == OK) return 0;
     if (message[0] == 0) {

@@ -121,9 +121,20 @@ static void poll_file(struct host_keys *keys, bool is_requested)
                     message, (uint64_t)keys->keyring->master_id);
 }
 
+void host_keys_init(struct host_keys *keys, const char *path, struct disk *disk,
+                    struct keyring *keyring)
+{
+    *keys = (struct host_keys){.path = path, .disk = disk, .keyring = keyring};
+}
+
+void host_keys_poll(struct host_keys *keys)
+{
+    if (keys->path[0] != 0) poll_file(keys, false);
+}
+
 static void on_timer(uv_timer_t *timer)
 {
-    poll_file(timer->data, false);
+    host_keys_poll(timer->data);
 }
 
 static void on_reload(uv_signal_t *handle, int number)
@@ -135,7 +146,7 @@ static void on_reload(uv_signal_t *handle, int number)
 void host_keys_start(struct host_keys *keys, uv_loop_t *loop, const char *path, struct disk *disk,
                      struct keyring *keyring)
 {
-    *keys = (struct host_keys){.path = path, .disk = disk, .keyring = keyring};
+    host_keys_init(keys, path, disk, keyring);
     CHECK(uv_timer_init(loop, &keys->timer) == 0);
     CHECK(uv_signal_init(loop, &keys->reload) == 0);
     keys->timer.data = keys->reload.data = keys;

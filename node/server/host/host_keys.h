@@ -23,6 +23,11 @@ struct host_keys {
  * gives no keys. Errors are ERR_INVALID, with @message. */
 enum err host_keys_read(const char *path, struct master_keys *masters, char *message);
 
+/* Without an event loop: keeps all arguments, and the caller polls every second. An empty @path is never read. */
+void host_keys_init(struct host_keys *keys, const char *path, struct disk *disk,
+                    struct keyring *keyring);
+void host_keys_poll(struct host_keys *keys);
+
 /* Keeps all arguments until host_keys_stop(), after which @loop must run once more. */
 void host_keys_start(struct host_keys *keys, uv_loop_t *loop, const char *path, struct disk *disk,
                      struct keyring *keyring);

@@ -8,12 +8,13 @@
 #include <stdint.h>
 
 #include "node/server/config/config.h"
+#include "node/server/host/host_keys.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 
 /* Sends KV.JOIN once per second until the cluster accepts it, and appends the reply to @admission. Returns ERR_IO only
- * if memory runs out. */
+ * if memory runs out. Polls @keys meanwhile. */
 enum err join_client_await_admission(const struct config *config, uint64_t directory_id,
-                                     struct buf *admission);
+                                     struct host_keys *keys, struct buf *admission);
 
 #endif
