@@ -123,6 +123,22 @@ class Ship(unittest.TestCase):
             self.assertEqual(0, metric(late, "snapshots_abandoned_total"))
             cluster.wait_converged(60)
 
+    def test_a_transfer_whose_source_dies_is_logged_and_retried(self):
+        options = {"segment_size": "1mb", "max_value": "256kb", "retention": "1mb", "ship_rate": "4mb"}
+        with Cluster(start=False, **options) as cluster:
+            early, late = cluster.nodes[:2], cluster.nodes[2]
+            for node in early:
+                node.start()
+            leader = cluster.leader(among=early)
+            fill(leader, 96, 128 * 1024)
+            late.start()
+            wait_until("the transfer begins", lambda: metric(late, "snapshot_receiving_bytes") > 0, 30, 0.01)
+            leader.kill()
+            wait_until("the abort is logged", lambda: "was aborted, and will be retried" in late.log(), 60)
+            leader.start()
+            wait_until("the snapshot arrives", lambda: INSTALLED in late.log(), 60, 0.02)
+            cluster.wait_converged(60)
+
     def test_f43_many_installs_with_blows_to_either_side(self):
         wanted = 200 if harness.LONG else 20
         options = {"segment_size": "512kb", "max_value": "16kb", "retention": "512kb", "election_timeout": "400",

@@ -496,6 +496,30 @@ TEST(store_space, pinned_manifest_stays_until_disk_space_is_low)
     model_close(&model);
 }
 
+TEST(store_space, f11_a_disk_that_fills_at_once_releases_a_pinned_manifest)
+{
+    space_start(6);
+    overwrite_all_keys(2);
+    const uint64_t transfer = store_pin_manifest(model.store);
+    overwrite_all_keys(8);
+    model_idle(&model);
+    EXPECT_TRUE(store_pinned(model.store, transfer));
+
+    model.disk.capacity = sim_disk_used(&model.disk);
+    for (uint32_t i = 0; i < 1000 && model.disk.full_count == 0; i++) {
+        space_write(EFFECT_PUT, 0, 1, true);
+        space_turns(8);
+    }
+    EXPECT_LT(0, model.disk.full_count);
+    space_turns(20000);
+    EXPECT_FALSE(store_pinned(model.store, transfer));
+    EXPECT_FALSE(store_nospace(model.store));
+    overwrite_all_keys(1);
+    space_restart();
+    store_close(model.store);
+    model_close(&model);
+}
+
 TEST(store_space, f10_what_cannot_be_read_is_left_where_it_is)
 {
     space_start(7);
