@@ -107,7 +107,8 @@ static void end_wait(struct core *core)
 {
     struct stalls *stalls = core->stalls;
     struct buf names = {0};
-    const uint64_t ms = core->now_ms - stalls->wait_ms;
+    /* The quorum may have responded right after the previous tick. */
+    const uint64_t ms = stalls->pending_ms - stalls->wait_ms;
     stalls->wait_ms = 0;
     if (stalls->wait_peers == 0 || !add_symptom(core, STALL_QUORUM, ms)) return;
     for (uint32_t i = 0; i < core->peers->count; i++) {
@@ -140,12 +141,15 @@ static void watch_quorum(struct core *core)
                                                               struct session, waiting));
         stalls->wait_term = replica_term(replica);
         stalls->wait_index = last > replica_committed(replica) ? last : 0;
-        stalls->wait_read = wait != NULL && wait->read > replica_read_confirmed(replica)
-                                ? wait->read
-                                : 0;
+        /* The reply of a large transaction waits for a round that is never requested. */
+        const bool is_read = wait != NULL && wait->read > replica_read_confirmed(replica) &&
+                             wait->read <= core->shard->read_awaited;
+        stalls->wait_read = is_read ? wait->read : 0;
         if (stalls->wait_index + stalls->wait_read != 0) stalls->wait_ms = core->now_ms;
     }
-    if (stalls->wait_ms != 0) stalls->wait_peers = late_peers(core);
+    if (stalls->wait_ms == 0) return;
+    stalls->wait_peers = late_peers(core);
+    stalls->pending_ms = core->now_ms;
 }
 
 /* peer.heard_ms is the time of the iteration before the frame arrived. In an idle shard, that can be a whole heartbeat

@@ -49,7 +49,8 @@ struct stalls {
     char command[32], client[64], client_name[64], trace[TRACEPARENT_SIZE + 1];
     char late[256]; /* names of the late members */
     /* The entry, read round or both for which this node, as leader, awaits a quorum. */
-    uint64_t wait_ms; /* start of the wait; 0: not waiting */
+    uint64_t wait_ms;    /* start of the wait; 0: not waiting */
+    uint64_t pending_ms; /* the last tick at which it had not ended */
     uint64_t wait_term, wait_index, wait_read;
     uint32_t wait_peers;     /* a bit per peer that had not responded at the last tick */
     uint64_t contact_ms;     /* last contact with a leader; 0: never */

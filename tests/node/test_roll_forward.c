@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/engine/view.h"
+#include "node/monitoring/stalls.h"
 #include "tests/node/trio.h"
 #include "tests/node/turn_fixture.h"
 
@@ -48,6 +49,20 @@ TEST(roll_forward, a_write_set_within_the_limit_commits_in_one_entry)
     assert_string_equal(ask("dbsize"), ":65 ");
     EXPECT_EQ(shard()->roll_forward.count, 1);
     expect_only_subkeys(0);
+    end();
+}
+
+TEST(roll_forward, its_held_reply_is_not_a_wait_for_a_quorum)
+{
+    begin_small();
+    commit(FILL);
+    for (int i = 0; i < 20; i++) {
+        stalls_tick(fixture.core);
+        pass(1);
+    }
+    expect_only_subkeys(0);
+    pass(200);
+    EXPECT_EQ(fixture.core->stalls->wait_ms, 0);
     end();
 }
 

@@ -38,6 +38,17 @@ TEST(stalls, a_cluster_that_is_well_has_none)
     trio_close(&trio);
 }
 
+TEST(stalls, continuous_writes_are_no_stall_at_a_threshold_below_the_tick)
+{
+    struct trio trio;
+    open_watched(&trio, 0);
+    trio.members[0].config.stall_threshold_ms = 30;
+    for (int i = 0; i < 300; i++) (void)trio_ask(&trio, 0, "INCR n\r\n", 1);
+    trio_run(&trio, 3000);
+    EXPECT_TEXT(said, "");
+    trio_close(&trio);
+}
+
 TEST(stalls, a_majority_that_answers_a_write_or_a_read_late)
 {
     static const char *const commands[] = {"SET k v\r\n", "GET k\r\n"};
