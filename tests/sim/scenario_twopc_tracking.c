@@ -1,5 +1,8 @@
 /* A write across shards is acknowledged only after its node has sent the invalidations. */
-#include "node/pubsub/tracking/tracking.h"
+#include "node/engine/ranges/query.h"
+#include "node/pubsub/push.h"
+#include "node/pubsub/tracking/tracking_inner.h"
+#include "node/server/session/session.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define INVALIDATE ">2\r\n$10\r\ninvalidate\r\n"
@@ -166,6 +169,61 @@ TEST(twopc_tracking, invalidation_overtakes_a_stale_reply_and_follows_it_too)
     expect_next_reply(cache, OK_REPLY);
     expect_next_reply(cache, ONE(0));
     EXPECT_TEXT(sim_session_receive(cache, 1), INVALIDATE "*1\r\n" ONE(p));
+    scenario_end(sim);
+}
+
+static bool has_session(const struct core *core, bool (*matches)(const struct session *))
+{
+    LIST_EACH(const struct session, session, &core->sessions->all, all) {
+        if (matches(session)) return true;
+    }
+    return false;
+}
+
+/* Returns a client whose cached @key is invalidated while the same @shard reads a set for it in slices. */
+static struct sim_session *invalidate_during_query(struct sim *sim, uint32_t shard, const char *key,
+                                                   uint32_t member_count,
+                                                   bool (*is_due)(const struct session *))
+{
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    struct core *core = sim_core(sim, shard, 0)->core;
+    sim_session_send(cache, "EVAL \"for i=1,%u do redis.call('sadd',KEYS[1],i) end\" 1 {%s}s",
+                     member_count, key);
+    expect_next_reply(cache, "_\r\n");
+    fill(cache);
+    sim_session_send(cache, "GET %s", key);
+    EXPECT_TEXT(receive(cache), ONE(0));
+
+    core->queries->count += 1000; /* Slices are small when many queries share the budget. */
+    sim_session_send(cache, "KV.GET {%s}s", key);
+    RUN_UNTIL(sim, has_session(core, is_due))
+    tracking_changed(core, slice_text(key), 0);
+    core->queries->count -= 1000;
+    return cache;
+}
+
+TEST(twopc_tracking, invalidation_overtakes_a_short_reply_in_slices)
+{
+    struct sim *sim = begin(81);
+    struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 2500,
+                                                        query_has_begun);
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
+    EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
+    EXPECT_TEXT(scenario_call(cache, "PING"), "+PONG\r\n");
+
+    cache = invalidate_during_query(sim, BYSTANDER, "b", 2500, query_has_begun);
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(b));
+    EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
+    scenario_end(sim);
+}
+
+TEST(twopc_tracking, invalidation_follows_a_long_reply_in_slices)
+{
+    struct sim *sim = begin(82);
+    struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 16000,
+                                                        push_is_inside_reply);
+    EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     scenario_end(sim);
 }
 

@@ -7,12 +7,14 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_guard.h"
+#include "node/pubsub/tracking/tracking.h"
 #include "node/replication/readindex.h"
 #include "node/resp/slot.h"
 #include "node/server/session/user.h"
 #include "node/server/util/context.h"
 #include "node/server/util/glob.h"
 #include "node/server/util/logger.h"
+#include "node/sharding/bus/channel.h"
 #include "node/types/collection.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -81,6 +83,7 @@ static void query_free(struct query *query)
     buf_close(&query->to);
     buf_close(&query->pattern);
     buf_close(&query->gathered);
+    buf_close(&query->withheld);
     mem_free(query->part);
     mem_free(query);
 }
@@ -762,6 +765,24 @@ static enum query_result run_slice(struct query *query, struct eval *eval, int64
     return result;
 }
 
+/* Invalidations cannot pass an unfinished reply in the output, even while a router or a hold keeps that reply from the
+ * client. So the slice at @begin stays out of @out until the reply is complete or would fill a router's channel. */
+static void withhold_slice(struct query *query, struct buf *out, uint64_t begin, bool is_last)
+{
+    struct buf *withheld = &query->withheld;
+    const uint64_t size = out->size - begin;
+    const bool is_due = is_last || withheld->size + size >= CHANNEL_WINDOW_SIZE;
+    if (!is_due && size > 0) {
+        buf_append(withheld, out->data + begin, size);
+        out->size = begin;
+    } else if (is_due && withheld->size > 0) {
+        (void)buf_extend(out, withheld->size);
+        memmove(out->data + begin + withheld->size, out->data + begin, size);
+        memcpy(out->data + begin, withheld->data, withheld->size);
+        buf_close(withheld);
+    }
+}
+
 bool query_takes(const struct session *session, const struct command *command,
                  const struct slice *args, uint32_t count)
 {
@@ -801,6 +822,9 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     query->reply_begin = query->has_begun ? UINT64_MAX : eval.out->size;
     const enum query_result result = run_slice(query, &eval, &budget);
     shard->work.query_left -= given - budget;
+    if (query->withheld.size > 0 ||
+        (!session->head.has_query_output && tracking_of(session) != NULL))
+        withhold_slice(query, &session->out, before - session->out_base, result == QUERY_DONE);
     if (session_end(session) != before || result == QUERY_DONE) {
         session_add_wait(session, (struct session_wait){0});
     }
