@@ -89,7 +89,7 @@ struct replica_retained {
     uint64_t offer_ms;      /* when that was */
     uint64_t awaited;       /* the base at which the library believes the peer to be at work */
     uint64_t ignored_count; /* offers since the peer last asked for a file */
-    bool is_for_last_offer; /* The last offer itself pinned the files. */
+    uint64_t begin_ms;      /* when the files were pinned */
     bool is_abandoned;      /* The peer seems idle: what is held expires unless it begins. */
 };
 

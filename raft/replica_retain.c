@@ -28,7 +28,7 @@ static void retain_begin(struct replica *replica, struct replica_retained *retai
 {
     retained->index = snapshot_index_of(retained);
     retained->ms = replica->now_ms;
-    retained->is_for_last_offer = false;
+    retained->begin_ms = replica->now_ms;
     retained->pin = store_pin_manifest(replica->store);
 }
 
@@ -69,15 +69,12 @@ void replica_retain_offered(struct replica *replica, const struct peer *peer, ui
     struct replica_retained *retained = retain_of(replica, peer);
     retained->offered = base;
     retained->offer_ms = replica->now_ms;
-    retained->is_for_last_offer = false;
     if (retained->is_abandoned) retain_end(replica, retained);
     if (!peer->is_connected) return;
     if (retained->is_abandoned) note_ignored(replica, retained);
     /* A peer that is still receiving an older snapshot drops this offer, and will need the log after the older one. */
-    if (retained->index == 0 && (!retained->is_abandoned || retained->taken == 0)) {
+    if (retained->index == 0 && (!retained->is_abandoned || retained->taken == 0))
         retain_begin(replica, retained);
-        retained->is_for_last_offer = true;
-    }
 }
 
 void replica_retain_requested(struct replica *replica, const struct peer *peer)
@@ -111,9 +108,10 @@ bool replica_retain_rejected(struct replica *replica, const struct peer *peer,
     }
     if (base == 0 || message->held_index >= base) return false;
     if (retained->index == 0) return true;
-    /* The peer may have sent this before the latest offer arrived, so what that offer needs stays until it expires. */
+    /* The peer may have sent this before the latest offer arrived, so what that offer needs stays until it expires.
+     * Offers of the same time count as one, because the leader can send several at once. */
     retained->is_abandoned = true;
-    if (!retained->is_for_last_offer) retain_end(replica, retained);
+    if (retained->begin_ms != retained->offer_ms) retain_end(replica, retained);
     return true;
 }
 

@@ -201,7 +201,7 @@ MUTANTS = [
     (
         "pins: a rejection that crosses an offer releases the snapshot",
         "raft/replica_retain.c",
-        "if (!retained->is_for_last_offer) retain_end",
+        "if (retained->begin_ms != retained->offer_ms) retain_end",
         "retain_end",
         ["scenarios install.a_transfer"],
     ),
