@@ -192,13 +192,21 @@ static bool restarts_behind_endless_script(const struct mixed_anomaly *anomaly)
     return false;
 }
 
-/* A write to one of its keys has committed during the last wait. */
+/* FT.DROPINDEX DD locks its database. Unlike a scan or a flush, it has no keys: its index matches none. */
+static uint64_t awaited_keys(const struct mixed_op *op)
+{
+    const bool drops_documents = mixed_form_is(op->parts, "ft.dropindex") &&
+                                 op->parts[0].arg_count == 3;
+    return used_keys(op) | (drops_documents ? mixed_form_database_keys(op->database) : 0);
+}
+
+/* A write to one of the keys that it locks has committed during the last wait. */
 static bool is_queue_moving(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     for (uint32_t id = 0; id < mixed_op_count(mixed) && mixed->sim->options.shards; id++) {
         const struct mixed_op *other = mixed_op_at(mixed, id);
-        if ((other->keys & used_keys(anomaly->op)) != 0 && other->committed_ms != MIXED_NEVER &&
+        if ((other->keys & awaited_keys(anomaly->op)) != 0 && other->committed_ms != MIXED_NEVER &&
             other->committed_ms + MIXED_WAIT_MS >= mixed_now_ms(mixed))
             return true;
     }
