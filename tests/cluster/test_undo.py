@@ -5,11 +5,13 @@ import os
 import pty
 import re
 import signal
+import time
 import unittest
 from pathlib import Path
 
 import harness
 from archiving import Archive
+from clockio import Clock
 from harness import SMALL, TOP, Cluster, wait_until
 from importing import REFUSED, USAGE, content, every_encoding, run
 from mirroring import Background
@@ -268,6 +270,21 @@ class Shards(UndoTest):
                 run(client, [("SET", "a", 2), ("DEL", "a")])
             self.undo_with_pause(cluster, ("flush",), move, code=REFUSED)
             self.assertEqual(client.call("MGET", "a", "b"), [None, b"1"])
+
+    def test_the_log_orders_flushes_whose_timestamps_disagree(self):
+        for shard in range(2):
+            with self.subTest(shard=shard), ShardedCluster(1, shards=2, split=[0], start=False, **PATIENT) as cluster:
+                clock = Clock(cluster.nodes[0])
+                cluster.nodes[0].environment = clock.environment
+                clock.set_ahead(3600)
+                with cluster.start().nodes[0].client(60) as client, cluster.route(shard) as routed:
+                    fill(client, 50)
+                    run(client, [("FLUSHDB",), ("MSET", "a", 1, "b", 1)])
+                    clock.set_ahead(0)
+                    wait_until("the shard's time follows", lambda: int(routed.call("TIME")[0]) < time.time() + 300)
+                    routed.call("FLUSHDB")
+                    self.assertEqual(self.undo(cluster, "flush")["keys"], 1)
+                    self.assertEqual(client.call("DBSIZE"), 2)
 
     def test_the_flushes_of_a_cluster_client_are_one_mistake(self):
         with ShardedCluster(1, shards=2, split=[0], **PATIENT) as cluster, cluster.nodes[0].client(60) as client:

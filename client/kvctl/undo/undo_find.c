@@ -19,8 +19,9 @@ struct txn_name {
 struct finder {
     struct undo *undo;
     bool is_found;
-    uint8_t shard;        /* Of undo.mistake. */
-    struct keydir *since; /* UNDO_SINCE: the transactions that were found. */
+    uint8_t shard;             /* Of undo.mistake. */
+    struct keydir *since;      /* UNDO_SINCE: the transactions that were found. */
+    struct keydir *superseded; /* Flushes across shards that another flush follows in some log. */
     uint64_t marker_shards;
     uint64_t missing_shards; /* Their part of the mistake precedes their snapshot. */
     bool joins_flushes;      /* Those of different shards may be one mistake. */
@@ -139,11 +140,18 @@ static bool matches(const struct undo *undo, const struct txn_reader *reader, st
            txn_reader_owns(reader, database, undo->argument);
 }
 
-static bool is_newer(const struct finder *finder, const struct txn_part *part, uint8_t shard)
+/* @previous is the flush before @part in the log of @shard. Timestamps of different shards can be equal or out of
+ * order, so they decide only if no log has both flushes. */
+static bool is_newer(const struct finder *finder, const struct txn_part *part, uint8_t shard,
+                     const struct txn_part *previous)
 {
     const struct txn_part *found = &finder->undo->mistake;
     if (!finder->is_found) return true;
     if (shard == finder->shard) return part->revision + found->lacks_intent > found->revision;
+    if (find(finder->superseded, part, shard) != NULL) return false;
+    if (find(finder->superseded, found, finder->shard) != NULL &&
+        is_same_transaction(found, previous))
+        return true;
     return finder->undo->kind == UNDO_KEY ? part->epoch > found->epoch
                                           : part->wall_ms > found->wall_ms;
 }
@@ -185,6 +193,7 @@ static void examine(struct finder *finder, uint32_t at, const struct txn_part *p
     }
 
     if (undo->before_ms != 0 && part->wall_ms >= undo->before_ms) return;
+    const struct txn_part previous = shard->last_flush;
     if (((emptied_by(part) | part->maybe_flushed) & undo->databases) != 0 &&
         part->revision > shard->last_flush.revision &&
         !is_same_transaction(part, &shard->last_flush))
@@ -200,7 +209,10 @@ static void examine(struct finder *finder, uint32_t at, const struct txn_part *p
     finder->is_ambiguous |= undo->kind == UNDO_COMMIT && finder->is_found &&
                             !undo->mistake.lacks_intent && txn_reader_has_changes(&undo->mistake) &&
                             !is_same_transaction(part, &undo->mistake);
-    if (!is_newer(finder, part, id)) return;
+    if (undo->kind == UNDO_FLUSH && previous.is_distributed && part->revision > previous.revision &&
+        !is_same_transaction(part, &previous))
+        add(finder->superseded, &previous, id, 0);
+    if (!is_newer(finder, part, id, &previous)) return;
     finder->is_found = true;
     finder->shard = id;
     undo->mistake = *part;
@@ -561,6 +573,7 @@ enum err undo_find(struct undo *undo)
     enum err err = undo->kind == UNDO_SINCE ? rewind_to_time(undo) : OK;
     if (err != OK) return err;
     finder.since = keydir_create(0);
+    finder.superseded = keydir_create(0);
     undo->batches = keydir_create(0);
     undo->mistake = (struct txn_part){0};
     undo->has_put = false;
@@ -582,5 +595,6 @@ enum err undo_find(struct undo *undo)
     if (err == OK) err = check_found(&finder);
     if (err == OK) summarize(&finder);
     keydir_destroy(finder.since);
+    keydir_destroy(finder.superseded);
     return err;
 }
