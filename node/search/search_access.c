@@ -120,6 +120,7 @@ static void open_snapshot(const struct search *search)
     struct eval *eval = search->eval;
     job_snapshot_await(eval->job);
     job_snapshot_open(eval->job, find_running(search)->scope);
+    CHECK(eval->shard->snapshot != NULL);
 }
 
 /* Pins the index between two documents, once it has passed the snapshot. */
