@@ -6,44 +6,35 @@
     tests/mutants.py --kvnode FOLDER PART-OF-A-NAME     only puts a kvnode with that bug there, for jepsen/run
 
 A mutant replaces a text in one file. It counts as found if a test that it names fails with it and passes without it
-(mutants_judge.py). Mutants are linked from the objects of build/release, which is updated first. With --ci or --no-build
-it is only read, and must be current. The sources never change.
+(mutants_judge.py). Mutants are linked from the objects of build/release, or of build/dev with --dev. That build is
+updated first. With --ci or --no-build it is only read, and must be current. The sources never change.
+The mutants are those below and the MUTANTS of every tests/mutants_*.py.
 tests/tidy.py checks that each mutant applies and that its tests exist.
 """
 import argparse
+import importlib
 import os
+import pathlib
 import shutil
 import sys
 import tempfile
 
-import mutants_access
 import mutants_build
-import mutants_expiry
-import mutants_invariants
-import mutants_invariants_sharding
 import mutants_judge
-import mutants_races
 import mutants_seeds
-import mutants_search
-import mutants_sharding
-import mutants_sharing
-import mutants_snapshots
-import mutants_validated
+
+
+def mutants_of_topics():
+    """The MUTANTS of each tests/mutants_*.py that has some."""
+    for path in sorted(pathlib.Path(__file__).parent.glob("mutants_*.py")):
+        yield from getattr(importlib.import_module(path.stem), "MUTANTS", ())
+
 
 # Name, file, old text, new text, and the tests of which at least one must fail. A test is a program with its arguments:
 # parts of test names, or options of the simulator, where `--seed FIRST --seeds COUNT` overrides the default seeds.
 # An optional sixth element names the C function whose CHECK must be the one that fails.
 MUTANTS = [
-    *mutants_sharding.MUTANTS,
-    *mutants_validated.MUTANTS,
-    *mutants_sharing.MUTANTS,
-    *mutants_expiry.MUTANTS,
-    *mutants_access.MUTANTS,
-    *mutants_races.MUTANTS,
-    *mutants_invariants.MUTANTS,
-    *mutants_invariants_sharding.MUTANTS,
-    *mutants_snapshots.MUTANTS,
-    *mutants_search.MUTANTS,
+    *mutants_of_topics(),
     (
         "encryption: all files have the same nonce",
         "storage/encrypted_file.c",
@@ -1061,7 +1052,7 @@ def make_kvnode(folder, chosen, directory):
     if len(chosen) != 1:
         print("choose one mutant:", *(mutant[0] for mutant in chosen), sep="\n    ", file=sys.stderr)
         return 2
-    mutants_build.update_release(["kvnode"])
+    mutants_build.update(["kvnode"])
     program = mutants_build.build("kvnode", directory, chosen[0][1], mutants_judge.mutated_text(chosen[0]))
     os.makedirs(folder, exist_ok=True)
     shutil.copy(program, os.path.join(folder, "new"))
@@ -1077,7 +1068,7 @@ def run(arguments, chosen, directory):
             print(f"ok      {name}" if is_right else f"FAILED  {name}: {details}", flush=True)
             results.append(is_right)
     elif not arguments.no_build:
-        mutants_build.update_release(sorted({test.split()[0] for mutant in chosen for test in mutant[4]}))
+        mutants_build.update(sorted({test.split()[0] for mutant in chosen for test in mutant[4]}))
     judge = mutants_judge.Judge(directory, arguments.seeds)
     for mutant in chosen:
         before = sum(os.times()[:4])
@@ -1093,6 +1084,7 @@ def main():
     parser.add_argument("--seeds", type=int, default=200, help="seeds that the simulator may try (default: 200)")
     parser.add_argument("--first", action="store_true", help="skip a mutant's other tests once one has found it")
     parser.add_argument("--without", metavar="PART-OF-A-NAME", help="omit these mutants")
+    parser.add_argument("--dev", action="store_true", help="use build/dev, which compiles faster and runs slower")
     parser.add_argument("--no-build", action="store_true")
     parser.add_argument("--ci", action="store_true")
     parser.add_argument("--kvnode", metavar="FOLDER")
@@ -1100,6 +1092,8 @@ def main():
     arguments = parser.parse_args()
     if arguments.ci and (arguments.names or arguments.kvnode):
         parser.error("--ci excludes names and --kvnode")
+    if arguments.dev:
+        mutants_build.preset = "dev"
     by_name = {mutant[0]: mutant for mutant in MUTANTS}
     for part in arguments.names:
         if not any(part in name for name in by_name):

@@ -1,4 +1,4 @@
-"""mutants_build.py - links a program of the release build with one source changed, and writes nothing into that build.
+"""mutants_build.py - links a program of a build with one source changed, and writes nothing into that build.
 
 Only the objects that depend on the changed file are compiled. They precede the static libraries on the command line, so
 the linker does not take the originals from there.
@@ -10,7 +10,6 @@ import shlex
 import subprocess
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-RELEASE = os.path.join(ROOT, "build", "release")
 # A mutant may leave a variable unused. But a call that does not match its declaration would crash for the wrong reason.
 COMPILE_OPTIONS = ["-O1", "-g0", "-fno-lto", "-Wno-error", "-Werror=implicit-function-declaration",
                    "-Werror=incompatible-pointer-types", "-Werror=int-conversion"]
@@ -18,22 +17,30 @@ LINK_OPTIONS = ["-fno-lto", "-Wl,--strip-debug"]
 # It binds its own calls to the originals. The static libraries that follow it on the command line have the same objects.
 SHARED_LIBRARY = "libkv_test_shared.so"
 
+# The CMake preset whose objects are used. Commands are cached, so set it before the first build.
+preset = "release"
+
 
 class BuildError(Exception):
     pass
 
 
-def execute(command, directory=RELEASE):
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, errors="replace", check=False)
+def build_directory():
+    return os.path.join(ROOT, "build", preset)
+
+
+def execute(command, directory=None):
+    done = subprocess.run(command, cwd=directory or build_directory(), capture_output=True, text=True, errors="replace",
+                          check=False)
     if done.returncode != 0:
         raise BuildError((done.stdout + done.stderr).strip()[-2000:])
     return done.stdout
 
 
-def update_release(programs):
-    if not os.path.isfile(os.path.join(RELEASE, "build.ninja")):
-        execute(["cmake", "--preset", "release", "-DKV_TESTS=ON"], ROOT)
-    execute(["cmake", "--build", RELEASE, "--target", *programs])
+def update(programs):
+    if not os.path.isfile(os.path.join(build_directory(), "build.ninja")):
+        execute(["cmake", "--preset", preset, "-DKV_TESTS=ON"], ROOT)
+    execute(["cmake", "--build", build_directory(), "--target", *programs])
 
 
 def after(words, option):
@@ -62,17 +69,17 @@ def inputs(source):
 def compile_command(line):
     """Checks that the object is current: a mutant linked with stale objects could crash for that reason alone."""
     words = shlex.split(line)
-    output = os.path.join(RELEASE, after(words, "-o"))
+    output = os.path.join(build_directory(), after(words, "-o"))
     if not os.path.isfile(output) or os.path.getmtime(output) < max(map(os.path.getmtime, inputs(after(words, "-c")))):
-        raise BuildError(f"{os.path.relpath(output, ROOT)} is missing or stale: run cmake --build --preset release")
+        raise BuildError(f"{os.path.relpath(output, ROOT)} is missing or stale: run cmake --build --preset {preset}")
     return words[os.path.basename(words[0]) == "ccache":]
 
 
 @functools.cache
 def commands(program):
-    """The release build's compile commands for the program, and its link command."""
-    if not os.path.isfile(os.path.join(RELEASE, "build.ninja")):
-        raise BuildError("there is no release build: run cmake --preset release && cmake --build --preset release")
+    """The build's compile commands for the program, and its link command."""
+    if not os.path.isfile(os.path.join(build_directory(), "build.ninja")):
+        raise BuildError(f"there is no {preset} build: run cmake --preset {preset} && cmake --build --preset {preset}")
     lines = execute(["ninja", "-t", "commands", f"bin/{program}"]).splitlines()
     link = next(shlex.split(part) for part in lines[-1].split(" && ") if f" -o bin/{program} " in part)
     return [compile_command(line) for line in lines if re.search(r" -c \S+\.c\"?$", line)], link
