@@ -128,7 +128,7 @@ enum kv_err {
 KV_API const char *kv_err_name(enum kv_err err);
 /* The version of this header. KV_VERSION_NUMBER is 100 for 0.1.0, and 10203 for 1.2.3. */
 #define KV_VERSION_MAJOR 0
-#define KV_VERSION_MINOR 5
+#define KV_VERSION_MINOR 6
 #define KV_VERSION_PATCH 0
 #define KV_VERSION_NUMBER (KV_VERSION_MAJOR * 10000 + KV_VERSION_MINOR * 100 + KV_VERSION_PATCH)
 /* Return the version of the library in use, as a string such as "0.1.0" and in the form of KV_VERSION_NUMBER. */

@@ -18,7 +18,8 @@ configure() {
 }
 
 # Released versions, whose nodes run in one cluster with those of today while it is upgraded.
-declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528 [release-0.3]=97b0f5a2 [release-0.4]=9e2b4db6)
+declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528 [release-0.3]=97b0f5a2 [release-0.4]=9e2b4db6
+    [release-0.5]=4ae1a8b5)
 
 # build_release_before [NAME]: the programs of that release, in build/NAME/bin/. They are built from the history of this
 # repository; where that is missing, as in a shallow clone or an archive of the sources, there are none afterwards, and
