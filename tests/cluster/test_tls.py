@@ -96,8 +96,6 @@ class Connections(unittest.TestCase):
             self.assertEqual(secure.call("PING"), "PONG")
 
     def test_silence_ends_a_handshake_but_no_plain_connection(self):
-        if not harness.LONG:
-            self.skipTest("only with --long")
         with Certs("node1").cluster(1, allow_plain_clients="yes") as cluster:
             node = cluster.nodes[0]
             begin = time.monotonic()

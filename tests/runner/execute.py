@@ -1,6 +1,6 @@
 """execute.py - runs a plan, and reports the results.
 
-    execute.py LOGS
+    execute.py LOGS [LIMIT_MINUTES]
 
 Runs LOGS/plan. Writes to LOGS: STEP.log for each step, times.txt, summary, and `failed`, the plan for tests/run --failed.
 """
@@ -13,6 +13,7 @@ import textwrap
 import time
 from pathlib import Path
 
+import duration
 import plan
 import skips
 import tables
@@ -27,7 +28,9 @@ def idle_prefix() -> list[str]:
 
 
 class Run:
-    def __init__(self, logs: Path) -> None:
+    def __init__(self, logs: Path, limit_minutes: float) -> None:
+        self.limit_minutes = limit_minutes
+        self.start_usage = duration.measure()
         self.logs = logs
         self.steps = plan.read(logs / "plan")
         if not self.steps:
@@ -109,6 +112,10 @@ class Run:
                 lines += [f"Failed: {name}: {verdict.problem}", *quote(">", verdict.reasons[:12])]
         if failed:
             lines.append("After a fix, tests/run --failed repeats the steps that failed or did not run.")
+
+        is_in_time, remark = duration.judge(duration.measure().since(self.start_usage), self.limit_minutes)
+        failed += not is_in_time
+        lines += [remark] if remark else []
         lines += [f"{time.monotonic() - self.begin:.0f} s, {sum(self.cpu_seconds.values()):.0f} CPU seconds, "
                   f"{sum(len(verdict.skipped) for verdict in verdicts)} skips; logs in {self.logs}/",
                   f"{sum(verdict.passed for verdict in verdicts)} passed, {failed} failed"]
@@ -122,11 +129,11 @@ def quote(mark: str, lines: list[str]) -> list[str]:
 
 
 def main(arguments: list[str]) -> int:
-    if len(arguments) != 1:
+    if len(arguments) not in (1, 2):
         print(__doc__, file=sys.stderr)
         return 2
     try:
-        run = Run(Path(arguments[0]))
+        run = Run(Path(arguments[0]), float(arguments[1]) if arguments[1:] else 0)
     except (OSError, ValueError) as error:
         print(f"run: {error}", file=sys.stderr)
         return 2

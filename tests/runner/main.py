@@ -4,7 +4,7 @@ deploy/up. Prints one summary line, and exits with 0 only if everything passed. 
 
 Suites:
   --quick        after an edit: the tests that the changed files affect, and a few seeds, in the dev build (2 minutes)
-  --gate         what every change must pass; .ci/run runs this (35 minutes)
+  --gate         what every change must pass; .ci/run runs this (40 minutes)
   --extended     all parts, or the named ones, with new random seeds (20 minutes per part; --all is the same)
   --long         the same with 20,000 seeds, more power cuts and every sampled case (hours)
   --failed       the steps of the last run that failed or did not finish, with the same seeds
@@ -16,6 +16,7 @@ Options:
   --since COMMIT with --quick: what counts as changed (default: the merge base with the upstream branch, or HEAD)
   --seed N       use this number instead of a new random one, to repeat an extended run
   --preset NAME  the build for tests with real processes: release (default), dev, debug, asan or tsan
+  --time-limit N fail if the steps take more than N minutes; 0: never (default: 40 for the gate with the preset release)
   --no-install   install nothing
   --record [DIR] run nothing; copy the step times and the mutants' seeds of the last run to tests/runner/
 """
@@ -59,6 +60,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--preset", choices=("release", "dev", "debug", "asan", "tsan"), default="release")
     parser.add_argument("--seed", type=int)
     parser.add_argument("--since")
+    parser.add_argument("--time-limit", type=int)
     parser.add_argument("names", nargs="*")
     arguments = parser.parse_intermixed_args(words)
 
@@ -72,6 +74,11 @@ def parse(words: list[str]) -> argparse.Namespace:
         parser.error("--since needs --quick")
     if arguments.seed is not None and (arguments.seed < 1 or arguments.suite not in ("named", "extended", "long")):
         parser.error("--seed needs a positive number, and --extended, --long or the name of a part")
+
+    if arguments.time_limit is None:
+        arguments.time_limit = suites.GATE_MINUTES_MAX if (arguments.suite, arguments.preset) == ("gate", "release") else 0
+    if arguments.time_limit < 0:
+        parser.error("--time-limit needs a number of minutes, or 0")
     return arguments
 
 
@@ -120,6 +127,8 @@ def main(words: list[str]) -> int:
         print(f"run: {error}", file=sys.stderr)
         return 2
 
+    for warning in suites.estimate_warnings(arguments.suite, arguments.names):
+        print(warning, file=sys.stderr)
     if arguments.dry_run:
         print("\n".join(f"{step.name:32} {' '.join(step.command)}" for step in steps))
         return 0
@@ -138,7 +147,7 @@ def main(words: list[str]) -> int:
     for name in RECORDED if arguments.suite != "failed" else ():
         (LOGS / name).write_text("", encoding="utf-8")
     plan.write(LOGS / "plan", steps)
-    return execute.main([str(LOGS)])
+    return execute.main([str(LOGS), str(arguments.time_limit)])
 
 
 if __name__ == "__main__":

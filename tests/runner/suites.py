@@ -5,6 +5,7 @@ from dataclasses import replace
 import catalog
 import plan
 from catalog import Options
+from duration import CPU_COUNT
 from plan import Kind, Step
 from schedule import LOAD_MAX, SHARE_MIN, share
 
@@ -33,16 +34,15 @@ GATE = [
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
     *cluster("upgrade_0_4 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
     *cluster("scripts users lease first_use undo_conflicts bitmaps string_history stored_results search_aggregate"),
-    *cluster("encryption redis_server one_server"),
+    *cluster("encryption redis_server one_server authorization tls tls_peers released_procedures snapshot_reads"),
+    *cluster("validated_reads"),
 ]
 
 # The limits hold for two hardware threads of a 2 GHz Xeon, which needs twice the CPU time that times.txt records.
 SLOWDOWN = 2
-CPU_COUNT = 2
 UTILIZATION = 0.95  # Steps at idle priority use nearly all the CPU time that the others leave.
-INSTALL_MINUTES = 2
 BUILT_BY_UP = 0.6  # The share of the release build that deploy/up has done before the default suite.
-GATE_MINUTES_MAX = 35
+GATE_MINUTES_MAX = 40
 DEFAULT_MINUTES_MAX = 10
 PART_MINUTES_MAX = 20
 
@@ -104,6 +104,20 @@ def minutes(steps: list[Step], is_after_up: bool = False) -> float:
     phases = (cpu(Kind.FIRST) / CPU_COUNT + sum(wall(step) for step in steps if step.kind in (Kind.APART, Kind.ALONE))
               + max([load, *map(wall, parallel)]))
     return max(cpu(*Kind) / (CPU_COUNT * UTILIZATION), phases) / 60
+
+
+def estimate_warnings(suite: str, names: list[str]) -> list[str]:
+    """Recorded times age, so an estimate never fails a run. duration.py judges the measured time."""
+    if suite == "gate":
+        rows = [("the gate", minutes(fixed(suite)), GATE_MINUTES_MAX),
+                ("the default suite", minutes(fixed("default"), is_after_up=True), DEFAULT_MINUTES_MAX)]
+    elif suite in ("named", "extended"):
+        rows = [(f"the part {part}", minutes(named([part], Options())), PART_MINUTES_MAX) for part in catalog.PARTS
+                if not names or {part, part.partition(".")[0]} & set(names)]
+    else:
+        rows = []
+    return [f"Warning: {name} is estimated at {estimate:.1f} minutes on two slow CPUs, and its limit is {limit}"
+            for name, estimate, limit in rows if estimate > limit]
 
 
 def describe_parts() -> str:

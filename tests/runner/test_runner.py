@@ -9,10 +9,12 @@ import subprocess
 import sys
 import tempfile
 import unittest
+import unittest.mock
 from pathlib import Path
 
 import affected
 import catalog
+import duration
 import main
 import skips
 import suites
@@ -127,6 +129,26 @@ class Verdicts(InCopy):
         self.assertEqual((0, "1 passed, 0 failed"), self.execute(step, permitted=r"always step suite\.case"))
 
 
+class Durations(InCopy):
+    def test_a_late_run_fails_only_if_it_had_its_cpus(self) -> None:
+        for minutes, cpus, limit, expected in ((34, 2, 40, ""), (39, 2, 40, "Warning"), (41, 1.95, 40, "Failed"),
+                                               (41, 8, 40, "Failed"), (70, 1, 40, "Warning"), (99, 2, 0, "")):
+            passes, remark = duration.judge(duration.Usage(60 * minutes, 60 * minutes * cpus), limit)
+            self.assertEqual((expected != "Failed", expected), (passes, remark.partition(":")[0]))
+
+    def test_the_measured_time_decides_the_exit_code(self) -> None:
+        with open(self.runner / "duration.py", "a", encoding="utf-8") as source:
+            print("SHORTAGE_MAX = 100", file=source)  # This machine may be busy.
+        (self.logs / "plan").write_text(shell("sleep 0.1"), encoding="utf-8")
+        for limit, code in (("0.001", 1), ("40", 0)):
+            done = self.call(sys.executable, self.runner / "execute.py", self.logs, limit)
+            self.assertEqual((code, f"1 passed, {code} failed"), (done.returncode, done.stdout.splitlines()[-1]))
+
+    def test_only_the_gate_has_a_limit_by_default(self) -> None:
+        for words, limit in (("--gate", 40), ("--gate --preset asan", 0), ("--gate --time-limit 0", 0), ("unit", 0)):
+            self.assertEqual(limit, main.parse(words.split()).time_limit)
+
+
 def names(steps: list[Step]) -> set[str]:
     return {step.name for step in steps}
 
@@ -151,13 +173,13 @@ class Suites(unittest.TestCase):
         listed = Path(".github/workflows/extended.yml").read_text(encoding="utf-8").partition("part:")[2].partition("]")[0]
         self.assertEqual(list(catalog.PARTS), re.findall(r"[\w.-]+", listed))
 
-    def test_each_suite_and_part_fits_its_limit(self) -> None:
-        advice = "move steps out of it, or divide the part"
-        self.assertLessEqual(suites.minutes(suites.fixed("gate")) + suites.INSTALL_MINUTES, suites.GATE_MINUTES_MAX, advice)
-        self.assertLessEqual(suites.minutes(suites.fixed("default"), is_after_up=True) + suites.INSTALL_MINUTES / 2,
-                             suites.DEFAULT_MINUTES_MAX, advice)
-        for part in catalog.PARTS:
-            self.assertLessEqual(suites.minutes(suites.named([part], Options())), suites.PART_MINUTES_MAX, f"{part}: {advice}")
+    def test_an_estimate_above_the_limit_only_warns(self) -> None:
+        for words in (["--gate"], ["cluster"]):
+            for estimate in (1, 100):
+                with (unittest.mock.patch.object(suites, "minutes", return_value=estimate),
+                      unittest.mock.patch("builtins.print") as printed):
+                    self.assertEqual(0, main.main([*words, "--dry-run"]))
+                self.assertEqual(estimate == 100, "is estimated at" in str(printed.call_args_list))
 
     def test_every_step_of_the_gate_has_a_recorded_time(self) -> None:
         recorded = {row[0] for row in tables.rows(tables.HERE / "times.txt", 3)}
