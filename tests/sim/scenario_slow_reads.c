@@ -1,0 +1,79 @@
+/* scenario_slow_reads.c - commands that wait for values from a slow disk. */
+#include "tests/sim/scenario_shard.h"
+
+#define FIELD_COUNT 24u
+#define READ_MS 100u
+
+/* Returns a cluster whose leader needs READ_MS for each value of the hash "h". */
+static struct sim *begin(uint32_t nodes)
+{
+    struct sim *sim = scenario_begin(nodes, nodes, 1);
+    struct sim_session *writer = scenario_connect(sim, sim_leader(sim));
+    char value[200] = "";
+    for (uint32_t i = 0; i < FIELD_COUNT; i++) {
+        scenario_noise(value, sizeof value - 1, i);
+        sim_session_send(writer, "HSET h f%u %s", i, value);
+        EXPECT_TEXT(sim_session_receive(writer, SCENARIO_REPLY_MS), ":1\r\n");
+    }
+
+    /* A restart empties the caches. */
+    for (uint32_t i = 0; i < nodes; i++) sim_crash(sim, i, false);
+    for (uint32_t i = 0; i < nodes; i++) EXPECT_TRUE(sim_start(sim, i));
+    EXPECT_TRUE(sim_wait_leader(sim, 5000));
+    sim_run_for(sim, 1000);
+
+    struct sim_disk *disk = &sim->nodes[sim_leader(sim)].disk;
+    disk->cold_percent = 100;
+    disk->latency_min = disk->latency_max = READ_MS * SIM_MS;
+    return sim;
+}
+
+/* Without keepalives, the follower would close the connection after five election timeouts. */
+TEST(slow_reads, a_follower_keeps_its_connection_to_a_leader_that_reads)
+{
+    struct sim *sim = begin(3);
+    struct sim_session *client = scenario_connect(sim, (sim_leader(sim) + 1) % 3);
+    const uint64_t dial_count = sim->counts.dials;
+    sim_session_send(client, "HVALS h\r\nINCR n");
+    EXPECT_TEXT(sim_session_receive(client, 6 * (uint64_t)sim->nodes[0].config.election_timeout_ms),
+                "");
+
+    EXPECT_EQ(sim_session_receive(client, SCENARIO_REPLY_MS)[0], '*');
+    EXPECT_TEXT(sim_session_receive(client, SCENARIO_REPLY_MS), ":1\r\n");
+    EXPECT_EQ(sim->counts.dials, dial_count);
+    scenario_end(sim);
+}
+
+TEST(slow_reads, a_search_sleeps_while_the_indexer_reads)
+{
+    struct sim *sim = begin(1);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "FT.CREATE i SCHEMA f1 TAG f2 TAG f3 TAG"), "+OK\r\n");
+    const uint64_t turn_count = sim->counts.turns;
+    sim_session_send(client, "FT.SEARCH i * LIMIT 0 0");
+    EXPECT_TEXT(sim_session_receive(client, READ_MS / 2), "");
+
+    EXPECT_LT(sim->counts.turns - turn_count, 50);
+    EXPECT_TEXT(sim_session_receive(client, SCENARIO_REPLY_MS), "*1\r\n:1\r\n");
+    scenario_end(sim);
+}
+
+/* The index passes the search's snapshot, and at once begins with the next version of the document. */
+TEST(slow_reads, a_pinned_index_does_not_keep_the_event_loop_busy)
+{
+    struct sim *sim = begin(1);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(writer, "FT.CREATE i SCHEMA f1 TAG f2 TAG f3 TAG n NUMERIC"),
+                "+OK\r\n");
+    EXPECT_TEXT(scenario_call(reader, "FT.SEARCH i * LIMIT 0 0"), "*1\r\n:1\r\n");
+    EXPECT_TEXT(scenario_call(writer, "HSET h n 1"), ":1\r\n");
+
+    const uint64_t turn_count = sim->counts.turns;
+    sim_session_send(reader, "FT.SEARCH i '@n:[1 1]' LIMIT 0 0");
+    sim_run_for(sim, READ_MS / 2);
+    EXPECT_TEXT(scenario_call(writer, "HSET h n 2"), ":0\r\n");
+    EXPECT_TEXT(sim_session_receive(reader, SCENARIO_REPLY_MS), "*1\r\n:1\r\n");
+    EXPECT_LT(sim->counts.turns - turn_count, 200);
+    scenario_end(sim);
+}
