@@ -129,3 +129,16 @@ TEST(cmd_key, insight_speaks_of_values_as_redis_does)
     SAYS("MEMORY USAGE a SAMPLES -1", "-ERR syntax error\r\n");
     fixture_close(&fixture);
 }
+
+TEST(cmd_key, randomkey_finds_the_only_key_that_its_user_may_read)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    SAYS("EVAL \"for i = 1, 900 do redis.call('set', i, 1) end\" 0", "$-1\r\n");
+    SAYS("SET own 1", "+OK\r\n");
+    SAYS("ACL SETUSER app on nopass ~own +@all", "+OK\r\n");
+    SAYS("AUTH app any", "+OK\r\n");
+
+    for (uint32_t i = 0; i < 20; i++) SAYS("RANDOMKEY", "$3\r\nown\r\n");
+    fixture_close(&fixture);
+}

@@ -279,3 +279,94 @@ TEST(search, it_ends_with_its_client_or_its_permission)
     EXPECT_EQ(pending_count(sim), 0);
     end_without_locks(sim);
 }
+
+TEST(search, after_one_slow_conflict_it_reads_a_cut)
+{
+    struct sim *sim = begin_with_index(10);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    sim_session_send(reader, SEARCH);
+    delay_next_round(sim);
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, 220);
+    run(scenario_connect(sim, 1), "HSET d{p} g x");
+
+    EXPECT_TEXT(receive(reader), ONLY_P);
+    EXPECT_EQ(router_stats(sim)->conflict_count, 1);
+    EXPECT_EQ(router_stats(sim)->fallback_count, 1);
+    end_without_locks(sim);
+}
+
+/* Starts a search, and returns the host that withholds its last round from the participant. */
+static struct sim_host *hold_last_round(struct sim_session *reader)
+{
+    struct sim *sim = reader->sim;
+    struct sim_host *host = &sim_core(sim, PARTICIPANT, 0)->host;
+    /* The coordinator's shard answers the first round last. */
+    sim_freeze(sim, sim_core(sim, COORDINATOR, 0)->id, DELAY_MS / 2);
+    sim_session_send(reader, SEARCH);
+    sim_run_for(sim, DELAY_MS / 4);
+    EXPECT_EQ(pending_count(sim), 1);
+
+    host->held_types = 1u << BUS_CHANNEL;
+    RUN_UNTIL(sim, host->held.size > 0 && pending_count(sim) == 1)
+    host->held_types = 0;
+    return host;
+}
+
+TEST(search, the_migration_of_another_database_is_no_conflict)
+{
+    struct sim *sim = begin_with_index(11);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_host *host = hold_last_round(reader);
+    scenario_shard_run(sim, "MOVE 1 2");
+    EXPECT_EQ(pending_count(sim), 1);
+
+    sim_host_deliver_held(host);
+    EXPECT_TEXT(receive(reader), NONE);
+    EXPECT_EQ(router_stats(sim)->conflict_count, 0);
+    end_without_locks(sim);
+}
+
+/* Core 0 rolls a write back, and then merges the rows. */
+TEST(search, it_is_not_charged_for_a_write_that_was_rolled_back)
+{
+    struct sim *sim = begin_with_index(12);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    run(writer, "SETRANGE b 16375 x");
+    run(writer, "KV.BUDGET 0 MAXBYTES 1");
+    sim_run_for(sim, 1500);
+    EXPECT_TRUE(starts_with(scenario_call(writer, "SET {b}new 1"), "-OOM"));
+
+    struct sim_host *host = hold_last_round(reader);
+    EXPECT_TRUE(starts_with(
+        scenario_call(writer, "KV.ONCE id 1 KV.TXN THEN 2 3 SET {b}new 1 2 GET b"), "-TOOBIG"));
+    sim_host_deliver_held(host);
+    EXPECT_TEXT(receive(reader), NONE);
+    end_without_locks(sim);
+}
+
+/* The router gets the shard's reply and the invalidation together, and the client then sends nothing. */
+TEST(search, an_invalidation_behind_the_reply_of_a_shard_follows_at_once)
+{
+    struct sim *sim = begin_with_index(16);
+    struct sim_session *cache = scenario_connect(sim, 0);
+    struct sim_host *router = &sim->nodes[0].host;
+    run(cache, "HELLO 3");
+    run(cache, "CLIENT TRACKING ON");
+    run(cache, "GET p");
+
+    sim_host_deliver_held(hold_last_round(cache));
+    router->held_types = 1u << BUS_CHANNEL;
+    RUN_UNTIL(sim, router->held.size > 0)
+    const uint64_t reply_size = router->held.size;
+    run(scenario_connect(sim, PARTICIPANT), "SET p 1");
+    RUN_UNTIL(sim, router->held.size > reply_size)
+    sim_host_deliver_held(router);
+
+    /* A copy may overtake the reply. */
+    const char *reply = receive(cache);
+    while (reply[0] == '>') reply = receive(cache);
+    EXPECT_EQ(reply[0], '%');
+    EXPECT_TEXT(sim_session_receive(cache, 5), ">2\r\n$10\r\ninvalidate\r\n*1\r\n" ONE(p));
+    end_without_locks(sim);
+}

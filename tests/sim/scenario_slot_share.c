@@ -1,5 +1,6 @@
 /* scenario_slot_share.c - commands and subscriptions on every master while leaders move, and messages of scripts. */
 #include "node/server/session/session.h"
+#include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u
@@ -169,6 +170,28 @@ TEST(slot_share, a_read_that_began_in_isolation_is_checked_again)
     EXPECT_TEXT(sim_session_receive(session, 50), "");
     sim_net_heal(sim);
     EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), "-CLUSTERDOWN"));
+    scenario_end(sim);
+}
+
+/* The node ends up with the same slots. They have other keys, which no master would report to this client. */
+TEST(slot_share, a_scan_fails_if_placement_rules_change_while_it_waits)
+{
+    struct sim *sim = begin(12);
+    struct sim_session *client = connect_cluster(sim, 1);
+    struct sim_host *master = &sim_shard_leader(sim, 2)->host;
+    fill(sim);
+    EXPECT_TRUE(begins(scenario_call(client, "CLUSTER NODES"), "$"));
+    EXPECT_TRUE(begins(scenario_call(client, "SCAN 0 COUNT 1000"), "*2"));
+
+    master->held_types = 1u << BUS_CHANNEL;
+    sim_session_send(client, "SCAN 0 COUNT 1000");
+    sim_run_for(sim, 5);
+    master->held_types = 0; /* Only the scan stays behind. */
+    scenario_shard_run(sim, "GROUP 0 1 key");
+    EXPECT_TEXT(sim_session_receive(client, 100), "");
+
+    sim_host_deliver_held(master);
+    EXPECT_TRUE(begins(sim_session_receive(client, SCENARIO_REPLY_MS), STALE));
     scenario_end(sim);
 }
 

@@ -1,6 +1,7 @@
 /* What a shard admits: the number of coordinators and participants, and transactions while its disk is full. */
 #include "node/transactions/twopc/protocol/operation.h"
 #include "node/transactions/twopc/protocol/twopc_link.h"
+#include "tests/sim/scenario_routing.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define WAITING_COUNT 300u
@@ -56,24 +57,41 @@ TEST(twopc_admission, coordinator_that_copies_its_arguments_admits_no_participan
     scenario_end(sim);
 }
 
-TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelated_full_shard)
+/* Fills the disks of the @shard that owns @key. */
+static void fill_disks(struct sim *sim, uint32_t shard, char key)
 {
-    static char line[6000] = "SET b ";
-    struct sim *sim = begin(60);
-    struct sim_session *client = scenario_connect(sim, 0);
-    for (uint32_t i = 0; i < sim->node_count; i++) {
-        struct sim_disk *disk = &sim_core(sim, BYSTANDER, i)->disk;
-        disk->capacity = sim_image_used(&disk->image);
-    }
+    static char line[6000] = "SET ? ";
+    for (uint32_t i = 0; i < sim->node_count; i++) sim_core(sim, shard, i)->disk.capacity = 0;
+    line[4] = key;
     scenario_noise(line + 6, sizeof line - 7, 1);
     for (uint32_t i = 0; !starts_with(sim_ask(sim, 0, 1000, line), "-NOSPACE"); i++) {
         EXPECT_LT(i, 60);
         sim_run_for(sim, 100);
     }
+    sim_run_for(sim, 1000); /* The leader may look for a successor with space. */
+
     /* With this, the room that is left is too small for deletes as well. */
-    struct sim_node *leader = sim_shard_leader(sim, BYSTANDER);
-    leader->config.segment_size *= 16;
-    EXPECT_TRUE(starts_with(scenario_call(client, "DEL b"), "-NOSPACE"));
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        sim_core(sim, shard, i)->config.segment_size *= 16;
+    char removal[8];
+    (void)snprintf(removal, sizeof removal, "DEL %c", key);
+    EXPECT_TRUE(starts_with(sim_ask(sim, 0, 1000, removal), "-NOSPACE"));
+}
+
+static void end_with_space(struct sim *sim, uint32_t shard)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        sim_core(sim, shard, i)->config.segment_size /= 16;
+        sim_core(sim, shard, i)->disk.capacity = UINT64_MAX;
+    }
+    scenario_end(sim);
+}
+
+TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelated_full_shard)
+{
+    struct sim *sim = begin(60);
+    struct sim_session *client = scenario_connect(sim, 0);
+    fill_disks(sim, BYSTANDER, 'b');
 
     static const char *const requests[] = {"KV.TXN THEN 2 1 unknown 3 SET p 1",
                                            "KV.TXN THEN 2 1 GET 3 SET p 1",
@@ -82,8 +100,34 @@ TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelate
         const char *reply = scenario_call(client, requests[i]);
         if (!starts_with(reply, "-ERR")) fail_msg("%s: %s", requests[i], reply);
     }
-    leader->config.segment_size /= 16;
-    for (uint32_t i = 0; i < sim->node_count; i++)
-        sim_core(sim, BYSTANDER, i)->disk.capacity = UINT64_MAX;
-    scenario_end(sim);
+    end_with_space(sim, BYSTANDER);
+}
+
+TEST(twopc_admission, full_shard_returns_a_group_read_of_a_stream_that_it_does_not_own)
+{
+    struct sim *sim = begin(64);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "XGROUP CREATE {c}s g 0 MKSTREAM"), OK_REPLY);
+    EXPECT_EQ(scenario_call(client, "XADD {c}s 1 f v")[0], '$');
+    fill_disks(sim, PARTICIPANT, 'p');
+
+    scenario_misroute(sim, "c", PARTICIPANT);
+    EXPECT_TRUE(starts_with(scenario_call(client, "XREADGROUP GROUP g a STREAMS {c}s >"), "*1"));
+    end_with_space(sim, PARTICIPANT);
+}
+
+/* The coordinator rejects the option. After that error alone, the script would have kept its first write. */
+TEST(twopc_admission, ordinary_error_does_not_hide_the_failure_that_rolls_a_script_back)
+{
+    static const char script[] = "EVAL \"redis.call('incr', 'c') "
+                                 "redis.call('msetex', 2, 'c', 7, 'p', 7, 'px', 0)\" 1 c";
+    struct sim *sim = begin(68);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TRUE(starts_with(scenario_call(client, script), "-ERR"));
+    EXPECT_TEXT(scenario_call(client, "GET c"), ONE(1));
+
+    fill_disks(sim, PARTICIPANT, 'p');
+    EXPECT_TRUE(starts_with(scenario_call(client, script), "-NOSPACE"));
+    EXPECT_TEXT(scenario_call(client, "GET c"), ONE(1));
+    end_with_space(sim, PARTICIPANT);
 }

@@ -1,5 +1,7 @@
 /* Cross-shard transactions that wait: whom they delay, and in which order they get their locks. */
+#include "node/replication/membership/member_reconcile.h"
 #include "node/server/session/sessions.h"
+#include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define COUNT(items) (sizeof(items) / sizeof((items)[0]))
@@ -13,15 +15,21 @@ static void expect_promptly(struct sim_session *client, const char *line, const 
     if (client->sim->now > sent_at + PROMPT_MS * SIM_MS) fail_msg("%s was delayed", line);
 }
 
-/* The script holds the key "p" for about a second. */
-static struct sim_session *begin_script(struct sim *sim)
+/* The script holds the participant's @key for about a second. */
+static struct sim_session *begin_script_on(struct sim *sim, const char *key)
 {
     struct sim_session *script = scenario_connect(sim, PARTICIPANT);
     sim_shard_leader(sim, PARTICIPANT)->config.slice_units = 64;
     sim->slice_time = 1000;
-    sim_session_send(script, "EVAL \"redis.call('get', 'p') for _ = 1, 2500000 do end\" 1 p");
+    sim_session_send(script, "EVAL \"redis.call('get', KEYS[1]) for _ = 1, 2500000 do end\" 1 %s",
+                     key);
     sim_run_for(sim, 20);
     return script;
+}
+
+static struct sim_session *begin_script(struct sim *sim)
+{
+    return begin_script_on(sim, "p");
 }
 
 static void end_script(struct sim_session *script)
@@ -312,5 +320,71 @@ TEST(twopc_contention, wounding_a_distant_transaction_causes_no_restart)
     EXPECT_TEXT(receive(younger), OK_REPLY);
     EXPECT_EQ(leader_of(sim, BYSTANDER)->distributed.stats.restart_count, count);
     memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
+    scenario_end(sim);
+}
+
+/* The first write is resent until its slot has an owner again. Meanwhile, the next two wait for the script. */
+TEST(twopc_contention, resent_command_does_not_overtake_one_in_flight_on_its_key)
+{
+    struct sim *sim = begin(64);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "CONFIG SET pipeline-order key"), OK_REPLY);
+    scenario_shard_run(sim, "MERGE 0 2");
+    sim_run_for(sim, 500);
+    const uint64_t split = scenario_shard_submit(sim, "SPLIT 0 SHARDS 1,2");
+    const struct sim_shard *source = &sim->shards[PARTICIPANT];
+    RUN_UNTIL(sim, check_owner_has(source, "b") != check_owner_has(source, "p"))
+    const char *kept = check_owner_has(source, "p") ? "p" : "b";
+    const char *moved = check_owner_has(source, "p") ? "b" : "p";
+
+    /* The target does not learn that the source has released the slots. */
+    struct sim_host *target = &sim_shard_leader(sim, COORDINATOR)->host;
+    target->held_types = 1u << BUS_CHANNEL;
+    struct sim_session *script = begin_script_on(sim, kept);
+    sim_session_send(client, "SET %s 1\r\nSET %s 1\r\nSET {%s}k 1\r\nMSET %s 2 {%s}k 2", moved,
+                     kept, kept, moved, kept);
+    /* The target waits for its slots for a while before it returns the command. */
+    EXPECT_TEXT(sim_session_receive(client, 300), "");
+    sim_host_deliver_held(target);
+    EXPECT_TEXT(receive(client), OK_REPLY);
+    end_script(script);
+
+    for (uint32_t i = 0; i < 3; i++) EXPECT_TEXT(receive(client), OK_REPLY);
+    sim_session_send(client, "GET {%s}k", kept);
+    EXPECT_TEXT(receive(client), ONE(2));
+    scenario_shard_wait(sim, split);
+    scenario_end(sim);
+}
+
+/* The first write outlasts the time that a replica has to close its sessions. It never executes the second. */
+TEST(twopc_contention, replica_that_moves_away_returns_the_write_behind_a_slow_one)
+{
+    struct sim *sim = begin(68);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct core *replica = sim_core(sim, PARTICIPANT, 0)->core;
+    struct sim_session *script = scenario_connect(sim, PARTICIPANT);
+    sim_shard_leader(sim, PARTICIPANT)->config.slice_units = 64;
+    sim->slice_time = 5000;
+    sim_session_send(script, "EVAL \"redis.call('get', 'p') while true do end\" 1 p");
+    sim_run_for(sim, 100);
+    sim_session_send(client, "INCR p");
+    sim_run_for(sim, 10);
+
+    struct sim_host *host = &sim_core(sim, PARTICIPANT, 0)->host;
+    host->held_types = 1u << BUS_CHANNEL;
+    sim_session_send(client, "INCR p");
+    sim_run_for(sim, 10);
+    replica->member_reconcile->is_leaving = true;
+    replica->member_reconcile->look_ms = UINT64_MAX;
+    RUN_UNTIL(sim, replica->stage == CORE_CLOSING)
+
+    sim_host_deliver_held(host);
+    EXPECT_TEXT(sim_session_receive(client, 2100), "");
+    EXPECT_TEXT(scenario_call(scenario_connect(sim, PARTICIPANT), "SCRIPT KILL"), OK_REPLY);
+    EXPECT_TEXT(receive(client), ":1\r\n");
+    EXPECT_TEXT(receive(client), ":2\r\n");
+    RUN_UNTIL(sim, replica->stage == CORE_LEFT)
+
+    sim_crash(sim, 0, false); /* The shard map still has the replica. */
     scenario_end(sim);
 }

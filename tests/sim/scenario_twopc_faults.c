@@ -327,6 +327,28 @@ TEST(twopc, late_flush_spares_keys_whose_migration_had_begun)
     scenario_end(sim);
 }
 
+/* The reply to the final chunk is late, so the source resumes its writers. It has no changes to send. */
+TEST(twopc, abandoned_cutover_does_not_block_a_flush)
+{
+    struct sim *sim = begin(12);
+    struct sim_session *client = scenario_connect(sim, PARTICIPANT);
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 1,2");
+    sim_run_for(sim, 500);
+    struct sim_host *source = &sim_shard_leader(sim, COORDINATOR)->host;
+    const uint64_t id = scenario_shard_submit(sim, "MERGE 0 2");
+    RUN_UNTIL(sim, migration_record_get(leader_of(sim, PARTICIPANT)).state == MIGRATION_READY)
+    source->held_types = 1u << BUS_CHANNEL;
+    sim_run_for(sim, 100);
+    EXPECT_EQ(migration_record_get(leader_of(sim, COORDINATOR)).state, MIGRATION_OUTGOING);
+
+    sim_session_send(client, "FLUSHDB");
+    EXPECT_TEXT(sim_session_receive(client, 500), OK_REPLY);
+    sim_host_deliver_held(source);
+    scenario_shard_wait(sim, id);
+    EXPECT_TEXT(scenario_call(client, "DBSIZE"), ":0\r\n");
+    scenario_end(sim);
+}
+
 /* ---- deposed leaders ------------------------------------------------------------------------- */
 
 /* Pauses the thread of the leader of @shard, which node 0 then replaces. */

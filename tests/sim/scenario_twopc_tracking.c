@@ -3,6 +3,8 @@
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/server/session/session.h"
+#include "node/sharding/bus/bus.h"
+#include "tests/sim/scenario_routing.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define INVALIDATE ">2\r\n$10\r\ninvalidate\r\n"
@@ -263,5 +265,94 @@ TEST(twopc_tracking, invalidation_precedes_the_reply_of_a_new_owner)
     EXPECT_TRUE(sim_node_frozen(sim_core(sim, PARTICIPANT, 0)));
     expect_invalidated(cache, "SET");
     sim_run_for(sim, 1500);
+    scenario_end(sim);
+}
+
+TEST(twopc_tracking, batch_awaits_the_new_owner_of_a_key_that_moved_while_it_was_pending)
+{
+    struct sim *sim = begin(84);
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 0,1");
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    struct sim_session *writer = scenario_connect(sim, 0);
+    struct sim_host *coordinator = &sim_core(sim, COORDINATOR, 0)->host;
+    EXPECT_TEXT(scenario_call(writer, "GET c"), ONE(0));
+
+    coordinator->held_types = 1u << BUS_CHANNEL;
+    sim_session_send(writer, "SET c 1\r\nSET b 1");
+    RUN_UNTIL(sim, coordinator->held.size > 0)
+    coordinator->held_types = 0; /* Only the batch stays behind. */
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 1,2");
+    EXPECT_TRUE(check_owner_has(&sim->shards[COORDINATOR], "c"));
+    EXPECT_TRUE(check_owner_has(&sim->shards[PARTICIPANT], "b"));
+    while (sim_session_receive(cache, 300)[0] != 0) continue;
+    EXPECT_TEXT(scenario_call(cache, "GET b"), ONE(0));
+    EXPECT_TEXT(sim_session_receive(cache, 100), "");
+
+    sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 60 * SIM_MS;
+    sim_host_deliver_held(coordinator);
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TEXT(receive(writer), OK_REPLY);
+    expect_invalidated(cache, "the batch");
+    scenario_end(sim);
+}
+
+/* The pop is relayed in the iteration that answers MSET, so the session has one pending command before and after. */
+TEST(twopc_tracking, reply_awaits_its_invalidation_although_a_relayed_command_follows)
+{
+    struct sim *sim = begin(88);
+    struct sim_session *cache = connect_cache(sim, 1, "CLIENT TRACKING ON");
+    struct sim_session *worker = scenario_connect(sim, 1);
+    struct sim_host *participant = &sim_shard_leader(sim, PARTICIPANT)->host;
+    fill(cache);
+    participant->held_types = 1u << BUS_TWOPC;
+    sim_session_send(worker, "SET {b}first 1\r\nMSET b 1 p 1\r\nBLPOP {b}queue 1");
+    EXPECT_TEXT(receive(worker), OK_REPLY);
+    EXPECT_TEXT(sim_session_receive(worker, 20), "");
+
+    sim->net.link_delay[PARTICIPANT][PARTICIPANT][1] = 60 * SIM_MS;
+    sim_host_deliver_held(participant);
+    EXPECT_TEXT(receive(worker), OK_REPLY);
+    expect_invalidated(cache, "MSET");
+    EXPECT_TEXT(receive(worker), "*-1\r\n");
+    scenario_end(sim);
+}
+
+/* An invalidation through the router takes one more iteration. The network would hide such a short delay. */
+TEST(twopc_tracking, direct_reply_awaits_the_invalidation_of_a_routed_read)
+{
+    struct sim *sim = begin(92);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    struct sim_session *writer = scenario_connect(sim, 0);
+    scenario_misroute(sim, "b", PARTICIPANT); /* Otherwise the read would be direct too. */
+    sim_session_send(cache, "GET b");
+    expect_next_reply(cache, ONE(0));
+    EXPECT_TEXT(sim_session_receive(cache, 100), "");
+    const struct session *to_cache = cache->conn->handle;
+    const struct session *to_writer = writer->conn->handle;
+    const uint64_t cache_position = to_cache->sent;
+    const uint64_t writer_position = to_writer->sent;
+
+    sim_session_send(writer, "SET b 1");
+    RUN_UNTIL(sim, to_writer->sent > writer_position)
+    EXPECT_LT(cache_position, to_cache->sent);
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(b));
+    scenario_end(sim);
+}
+
+/* The client would otherwise cache the first reply until the second arrives. */
+TEST(twopc_tracking, each_pending_read_of_a_changed_key_is_followed_by_an_invalidation)
+{
+    struct sim *sim = begin(96);
+    struct sim_session *cache = connect_cache(sim, 1, "CLIENT TRACKING ON");
+    sim->net.link_delay[BYSTANDER][0][1] = 100 * SIM_MS;
+    for (uint32_t i = 0; i < 2; i++) {
+        sim_session_send(cache, "GET b");
+        EXPECT_TEXT(sim_session_receive(cache, 30), "");
+    }
+
+    tracking_changed(sim->nodes[1].core, slice_text("b"), 0);
+    for (uint32_t i = 0; i < 2; i++) {
+        expect_next_reply(cache, ONE(0));
+        EXPECT_TEXT(sim_session_receive(cache, 5), INVALIDATE "*1\r\n" ONE(b));
+    }
     scenario_end(sim);
 }
