@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""Known issues of memory accounting: OOM although the data fits, and misleading figures."""
+
+import random
+import time
+
+from known import Case, ask, expected_failure, harness, info
+
+from clockio import Clock
+from importing import run
+
+
+class AlteredIndex(Case):
+    def test_old_fields_stay_searchable_if_a_new_one_does_not_fit(self):
+        _, client = self.single(memory_limit="128mb", segment_size=None)
+        client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
+        run(client, (("HSET", key, "kind", "note", "text", random.randbytes(8000).hex(" ", 4)) for key in range(1000)))
+        count = "FT.SEARCH notes @kind:{note} LIMIT 0 0".split()
+        self.assertEqual(client.call(*count), [1000])
+
+        ask(client, *"FT.ALTER notes SCHEMA ADD text TEXT".split())
+        with expected_failure("OOM the search index"):
+            self.assertEqual(ask(client, *count), [1000])
+
+
+class LargeCursor(Case):
+    def test_a_cursor_needs_memory_only_for_a_batch(self):
+        _, client = self.single(memory_limit="128mb", segment_size=None)
+        client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
+        run(client, (("HSET", key, "kind", "note", "text", "x" * 10_000) for key in range(1000)))
+        with expected_failure("OOM"):
+            self.assertIsInstance(ask(client, *"FT.AGGREGATE notes * LOAD 1 text WITHCURSOR COUNT 10".split()), list)
+
+
+class UsedMemory(Case):
+    def test_an_empty_database_is_not_reported_as_full(self):
+        _, client = self.single()
+        client.call("CONFIG", "SET", "maxmemory", "1mb")
+        fields = info(client, "memory")
+        with expected_failure("not less than 1048576"):
+            self.assertLess(int(fields["used_memory"]), int(fields["maxmemory"]))
+
+
+class ExpiredKeys(Case):
+    def test_expired_keys_make_room_for_a_write(self):
+        cluster = self.cluster(start=False)
+        (node,) = cluster.nodes
+        clock = Clock(node)
+        node.environment = clock.environment
+        client = self.connect(cluster.start().nodes[0])
+        deadline = int(time.time()) + 3600
+        for first in range(0, 100_000, 10_000):
+            run(client, (("SET", first + n, 1, "EXAT", deadline) for n in range(10_000)))
+        client.call("CONFIG", "SET", "max-index-memory", "1mb")
+
+        # The server paces these attempts, so that a delay of the test cannot give it time to delete the keys.
+        attempt = ("BLPOP", "pause", "0.02"), ("EXISTS", 0), ("SET", "new", 1)
+        client.send_raw(b"".join(map(client.encode, attempt)) * 500)
+        clock.set_ahead(3600)
+        attempts = ([client.read() for _ in attempt] for _ in range(500))
+        reply = next(str(written) for _, exists, written in attempts if not exists)
+        with expected_failure("OOM"):
+            self.assertEqual(reply, "OK")
+
+
+class LoweredLimit(Case):
+    def test_a_limit_that_is_set_online_holds_as_many_keys(self):
+        replies = []
+        for initial in "128mb", "4gb":
+            _, client = self.single(memory_limit=initial, segment_size=None)
+            client.call("CONFIG", "SET", "memory-limit", "128mb")
+            replies.append({str(reply) for first in range(0, 20_000, 100)
+                            for reply in client.pipeline([("SET", f"{first + n:01000}", 1) for n in range(100)])})
+        self.assertEqual(replies[0], {"OK"})
+        with expected_failure("OOM"):
+            self.assertEqual(replies[1], {"OK"})
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+"""Known issues of an upgrade from release 0.4."""
+
+import os
+import random
+import struct
+import subprocess
+
+from known import PATIENCE, Case, ask, expected_failure, happens, harness
+
+from harness import wait_until
+from test_upgrade import TODAY, addresses, build_release, replace, start_other
+
+OLD = os.path.join(harness.TOP, "build/release-0.4/bin")
+
+
+def setUpModule():
+    build_release("release-0.4")
+
+
+class Upgrade(Case):
+    def old_node(self, **options):
+        self.nodes = self.cluster(start=False, **options)
+        self.nodes.nodes[0].bin = OLD
+        return self.nodes.start().nodes[0]
+
+
+class Rollback(Upgrade):
+    def rollback_error(self, node):
+        start_other(node, OLD)
+        wait_until("the node serves or exits", lambda: not node.alive() or node.call("DBSIZE") >= 0, PATIENCE)
+        return None if node.alive() else node.log_tail(2)
+
+    def test_a_rejected_command_keeps_the_way_back(self):
+        node, create = self.old_node(), "FT.CREATE notes SCHEMA text TEXT".split()
+        node.call(*create)
+        replace(node, TODAY)
+        self.assertIn("already exists", ask(self.connect(node), *create))
+        node.call("SET", "barrier", 1)
+        with expected_failure("newer"):
+            self.assertIsNone(self.rollback_error(node))
+
+    def test_a_command_of_the_old_release_keeps_the_way_back(self):
+        node = self.old_node()
+        replace(node, TODAY)
+        for offset in 100_000, 200_000:
+            node.call("SETBIT", "seen", offset, 1)
+        with expected_failure("newer"):
+            self.assertIsNone(self.rollback_error(node))
+
+
+class OldKvctl(Upgrade):
+    def old_kvctl(self, *words):
+        return subprocess.run([f"{OLD}/kvctl", "--nodes", addresses(self.nodes.nodes), *words], capture_output=True, text=True,
+                              env=harness.clean_environment(), timeout=PATIENCE, check=False)
+
+    def test_backups_keep_working(self):
+        node = self.old_node()
+        replace(node, TODAY)
+        for offset in 100_000, 200_000:
+            node.call("SETBIT", "seen", offset, 1)
+        done = self.old_kvctl("backup", "save", self.directory() / "backup")
+        with expected_failure("corrupt|newer"):
+            self.assertEqual(done.returncode, 0, done.stderr)
+
+    def test_a_repeated_drop_gets_the_error_that_it_ignores(self):
+        node = self.old_node()
+        self.assertIn("no such index", ask(self.connect(node), "FT.DROPINDEX", "gone").lower())
+        replace(node, TODAY)
+        with expected_failure("unknown index name"):
+            self.assertIn("no such index", ask(self.connect(node), "FT.DROPINDEX", "gone").lower())
+
+
+class Growth(Upgrade):
+    def test_appended_strings_stay_within_their_budget(self):
+        node = self.old_node()
+        node.call("CONFIG", "SET", "maxmemory", "1mb", "maxmemory-policy", "allkeys-lru")
+        for key in range(50):
+            node.call("APPEND", key, "the same line again\n" * 5000)
+        replace(node, TODAY)
+        self.assertEqual(node.call("DBSIZE"), 50)
+
+        client = self.connect(node)
+        for key in range(50):
+            ask(client, "APPEND", key, "\n")
+        with expected_failure("keys are evicted"):
+            self.assertFalse(happens(lambda: node.call("DBSIZE") < 50, 10), "keys are evicted")
+
+    def test_vectors_that_fit_stay_searchable(self):
+        node = self.old_node(memory_limit="256mb", segment_size=None)
+        client, count = self.connect(node), "FT.SEARCH vectors * LIMIT 0 0".split()
+        client.call(*"FT.CREATE vectors SCHEMA v VECTOR FLAT 6 DIM 1024 TYPE FLOAT32 DISTANCE_METRIC L2".split())
+        vector = struct.pack("1024f", *(random.random() for _ in range(1024)))
+        full = next(first for first in range(0, 100_000, 100)
+                    if client.pipeline([("HSET", first + n, "v", vector) for n in range(100)] + [count])[-1] != [first + 100])
+        kept = full * 95 // 100
+        client.call("DEL", *range(kept, full + 100))
+        self.assertEqual(client.call(*count), [kept])
+
+        replace(node, TODAY)
+        with expected_failure("OOM"):
+            self.assertEqual(ask(self.connect(node), *count), [kept])
+
+
+if __name__ == "__main__":
+    harness.main()

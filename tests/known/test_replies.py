@@ -1,0 +1,137 @@
+#!/usr/bin/env python3
+"""Known issues in the replies of a single node. No test here depends on timing."""
+
+import json
+
+from known import Case, ask, expected_failure, harness, info
+
+from importing import run, woven
+
+
+def script(client, *lines):
+    return run(client, map(str.split, lines))
+
+
+class StringEvents(Case):
+    def events(self, line):
+        cluster, client = self.single(notify_keyspace_events="KAm")
+        listener = self.connect(cluster.nodes[0])
+        listener.call("PSUBSCRIBE", "__keyspace@0__:*")
+        script(client, *line.split(";"), "SADD last 1")
+        return b" ".join(iter(lambda: listener.read()[3], b"sadd")).decode()
+
+    def test_an_event_names_its_command(self):
+        with expected_failure("^'set set (del set|set del)'"):
+            self.assertEqual(self.events("INCR a; APPEND a 0; RENAME a b"), "incrby append rename_from rename_to")
+
+    def test_a_ttl_and_a_miss_are_announced(self):
+        with expected_failure("^'set' !="):
+            self.assertEqual(self.events("GET a; SETEX a 900 1"), "keymiss set expire")
+
+
+class ShortScans(Case):
+    def test_a_count_above_the_number_of_keys_ends_the_scan(self):
+        _, client = self.single()
+        client.call("MSET", *range(10_000))
+        with expected_failure(r"^\d{3,4} != 5000"):
+            self.assertEqual(len(client.call("SCAN", 0, "COUNT", 50_000)[1]), 5000)
+
+    def test_a_hash_that_redis_packs_is_ordered_and_scanned_at_once(self):
+        _, client = self.single()
+        fields = [b"%040d" % n for n in range(50)]
+        client.call("HSET", "hash", *woven(fields, fields))
+        self.assertCountEqual(client.call("HKEYS", "hash"), fields)
+        with expected_failure("Lists differ"):
+            self.assertEqual(client.call("HKEYS", "hash"), fields)
+        with expected_failure("!= b'0'"):
+            self.assertEqual(client.call("HSCAN", "hash", 0)[0], b"0")
+
+
+class AdminCommands(Case):
+    def test_tools_get_what_redis_gives_them(self):
+        _, client = self.single()
+        client.call("SET", "key", 1)
+        with expected_failure("not found"):
+            self.assertIn("used_cpu_sys_children", info(client))
+        with expected_failure("ERR"):
+            self.assertEqual(ask(client, "CONFIG", "SET", "tcp-keepalive", 45), "OK")
+        with expected_failure("ERR.*policy"):
+            self.assertIsInstance(ask(client, "OBJECT", "IDLETIME", "key"), int)
+
+
+class NestedCommands(Case):
+    def test_a_transaction_lists_the_key_that_it_writes(self):
+        _, client = self.single()
+        client.pipeline([["MULTI"], ["INCR", "key"], ["KEYS", "*"]])
+        with expected_failure("ERR|EXECABORT"):
+            self.assertEqual(ask(client, "EXEC"), [1, [b"key"]])
+
+    def test_a_script_ignores_block(self):
+        _, client = self.single()
+        with expected_failure("BLOCK"):
+            self.assertIsNone(ask(client, "EVAL", "return redis.call('xread', 'block', 1, 'streams', 'jobs', 0)", 0))
+
+
+class RegularExpressions(Case):
+    def matches(self, pattern, text):
+        _, client = self.single()
+        client.call("JSON.SET", "document", "$", json.dumps([{"text": text, "n": 1}]))
+        return ask(client, "JSON.GET", "document", f"$[?(@.text =~ {json.dumps(pattern)})].n")
+
+    def test_wildcards_do_not_exhaust_the_matcher(self):
+        with expected_failure("TOOBIG"):
+            self.assertEqual(self.matches(".*paid.*sent.*lost", "it was paid and sent, " * 500), b"[]")
+
+    def test_unicode_is_treated_as_in_redis(self):
+        with expected_failure("ERR"):
+            self.assertEqual(self.matches(r"\u00fc", "ü"), b"[1]")
+        with expected_failure(r"^b'\[1\]'"):
+            self.assertEqual(self.matches("[[:alpha:]]", "ü"), b"[]")
+
+
+class SearchResults(Case):
+    def setUp(self):
+        _, self.client = self.single()
+        script(self.client, "FT.CREATE books ON JSON SCHEMA $.title AS title TEXT $.shelf AS shelf TAG")
+        for key, title, shelf in ("a", "sea maps", None), ("b", "sea tales", "top"), ("c", "d\u2019Arc", "low"):
+            self.client.call("JSON.SET", key, "$", json.dumps({"title": title, "shelf": shelf}))
+
+    def keys(self, *words):
+        return self.client.call("FT.SEARCH", "books", *words, "NOCONTENT")[1:]
+
+    def test_a_value_finds_itself(self):
+        with expected_failure(r"\[\] !="):
+            self.assertEqual(self.keys("@title:$title", "PARAMS", 2, "title", "d\u2019Arc", "DIALECT", 2), [b"c"])
+
+    def test_an_optional_tag_raises_the_score(self):
+        with expected_failure(r"\[b'a', b'b'\] !="):
+            self.assertEqual(self.keys("sea ~@shelf:{top}", "DIALECT", 2), [b"b", b"a"])
+
+    def test_return_has_the_key_and_nulls(self):
+        (reply,) = script(self.client, "FT.SEARCH books maps RETURN 2 __key shelf")
+        with expected_failure(r"\[\] !="):
+            self.assertEqual(reply[2], [b"__key", b"a", b"shelf", None])
+
+    def test_the_default_dialect_can_be_carried_over(self):
+        ask(self.client, "CONFIG", "SET", "search-default-dialect", 2)
+        with expected_failure(r"\[b'b', b'c'\] !="):
+            self.assertEqual(self.keys("-maps sea"), [b"b"])
+
+
+class IndexNames(Case):
+    def test_a_pipelined_flush_frees_the_name(self):
+        _, client = self.single()
+        create = "FT.CREATE books SCHEMA title TEXT"
+        script(client, create, "FLUSHDB")
+        with expected_failure("Index already exists"):
+            self.assertEqual(ask(client, *create.split()), "OK")
+
+    def test_an_alias_cannot_take_the_name_of_an_index(self):
+        _, client = self.single()
+        script(client, "FT.CREATE books SCHEMA title TEXT", "FT.CREATE films SCHEMA title TEXT")
+        with expected_failure("'OK' == 'OK'"):
+            self.assertNotEqual(ask(client, "FT.ALIASADD", "books", "films"), "OK")
+
+
+if __name__ == "__main__":
+    harness.main()

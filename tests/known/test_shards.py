@@ -1,0 +1,208 @@
+#!/usr/bin/env python3
+"""Known issues that need several shards or nodes."""
+
+import time
+
+from known import PATIENCE, Case, ask, expected_failure, happens, harness, has_input, info
+
+import network
+from clockio import Clock
+from harness import Client, wait_until
+from importing import run
+from undoing import fill
+
+
+def lead(cluster, *nodes):
+    """Makes these nodes the leaders of the shards 0, 1, and so on."""
+    def is_settled(shard, name):
+        cluster.kvctl("leader", "transfer", name, "--shard", str(shard), timeout=PATIENCE)
+        return all(cluster.shards(node)[shard]["leader"] == name for node in cluster.nodes)
+    for shard, node in enumerate(nodes):
+        wait_until(f"{node.name} leads", lambda shard=shard, node=node: is_settled(shard, node.name), PATIENCE)
+
+
+def key_of(cluster, shard):
+    with cluster.route(shard) as client:
+        return next(key for key in range(100) if ask(client, "EXISTS", key) == 0)
+
+
+class ScriptPublish(Case):
+    def test_every_shard_counts_the_subscriber(self):
+        cluster = self.sharded(split=[0])
+        (node,) = cluster.nodes
+        self.connect(node).call("SUBSCRIBE", "news")
+        counts = [node.call("EVAL", "return redis.call('publish', 'news', 1)", 1, key_of(cluster, shard)) for shard in (0, 1)]
+        with expected_failure(r"\[1, 0\]"):
+            self.assertEqual(counts, [1, 1])
+
+
+class MessageOrder(Case):
+    def test_plain_and_scripted_messages_stay_in_order(self):
+        cluster = self.cluster(3)
+        cluster.wait_connected()
+        near, far = cluster.followers()
+        publisher, subscriber = self.connect(near), self.connect(far)
+        subscriber.call("SUBSCRIBE", "news")
+
+        # The messages of each sender pile up on its link.
+        far.pause()
+        for number in 0, 2:
+            publisher.call("PUBLISH", "news", number)
+            publisher.call("EVAL", "redis.call('publish', 'news', ARGV[1])", 0, number + 1)
+        publisher.call("SET", "barrier", 1)
+        far.resume()
+        with expected_failure("Lists differ"):
+            self.assertEqual([int(subscriber.read()[2]) for _ in range(4)], [0, 1, 2, 3])
+
+
+class CachedScript(Case):
+    def test_a_follower_tracks_undeclared_keys(self):
+        cluster = self.cluster(3)
+        node = cluster.followers()[0]
+        reader, listener = self.connect(node), self.connect(node)
+        reader.call("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID"))
+        listener.call("SUBSCRIBE", "__redis__:invalidate")
+        reader.call("EVAL_RO", "return redis.call('mget', KEYS[1], 'undeclared')", 1, "declared")
+        for key in "undeclared", "declared":
+            cluster.leader().call("SET", key, 1)
+        with expected_failure(r"\[b'declared'\] !="):
+            self.assertEqual(listener.read()[2], [b"undeclared"])
+
+
+class ForgottenTopology(Case):
+    def test_an_outdated_client_gets_all_keys_or_an_error(self):
+        cluster = self.sharded(3, split=[0])
+        first, second, _ = cluster.nodes
+        fill(self.connect(first), 100)
+        lead(cluster, first, first)
+        with Client(first.cluster_client_port, PATIENCE) as client:
+            wait_until("one master is listed", lambda: {row[2][1] for row in client.call("CLUSTER", "SLOTS")} == {first.cluster_client_port})
+
+        for node in cluster.nodes:
+            node.kill()
+        lead(cluster.start(), first, second)
+
+        def count():
+            with Client(first.cluster_client_port, PATIENCE) as client:
+                return ask(client, "DBSIZE")
+        happens(lambda: count() in range(100), 10)
+        with expected_failure(r"not found in '\d\d'"):
+            self.assertRegex(str(count()), "^100$|reload the topology")
+
+
+class SpuriousAbort(Case):
+    def commit(self, client):
+        return run(client, [["MULTI"], ["SET", "watched", 1], ["EXEC"]])[-1]
+
+    def test_a_move_is_no_write(self):
+        cluster = self.sharded()
+        client = self.connect(cluster.nodes[0])
+        client.call("SET", "watched", 0)
+        client.call("WATCH", "watched")
+        cluster.run("MOVE", 0, 1)
+        with expected_failure("^None"):
+            self.assertEqual(self.commit(client), ["OK"])
+
+    def test_a_failover_to_a_restarted_node_is_no_write(self):
+        cluster = self.cluster(3, **harness.SMALL)
+        near, successor = cluster.followers()
+        client = self.connect(near)
+        client.call("WATCH", "watched")
+        successor.kill()
+        for _ in range(20):
+            fill(client, 5000)
+        successor.start().wait_serving()
+        cluster.wait_converged()
+        self.ctl(cluster, "leader", "transfer", successor.name)
+        near.wait_serving()
+        with expected_failure("^None"):
+            self.assertEqual(self.commit(client), ["OK"])
+
+
+class NeedlessRestart(Case):
+    def test_the_move_of_another_database_restarts_no_script(self):
+        cluster = self.sharded(split=[0], script_time_limit=60_000)
+        (node,) = cluster.nodes
+        script = "redis.call('del', KEYS[1], KEYS[2]) while true do end"
+        client, observer = self.connect(node), self.connect(node)
+        client.send("EVAL", script, 2, key_of(cluster, 0), key_of(cluster, 1))
+        self.assertFalse(has_input(client, 2))
+        before = info(observer)["cross_shard_restarts"]
+
+        def restarts(seconds):
+            return happens(lambda: info(observer)["cross_shard_restarts"] != before, seconds)
+        self.assertFalse(restarts(2))
+        cluster.submit("MOVE", 5, 1)
+        with expected_failure("it restarts"):
+            self.assertFalse(restarts(30), "it restarts")
+
+
+class CommandCounts(Case):
+    def test_script_kill_counts_once(self):
+        client = self.connect(self.sharded().nodes[0])
+        self.assertIn("NOTBUSY", ask(client, "SCRIPT", "KILL"))
+
+        def calls():
+            return info(client, "commandstats").get("cmdstat_script|kill", "").partition(",")[0]
+        happens(lambda: calls() == "calls=2", 5)
+        with expected_failure("^'calls=2'"):
+            self.assertEqual(calls(), "calls=1")
+
+
+class Skewed(Case):
+    def start(self, **options):
+        """The clock of shard 0's leader is ahead of that of shard 1's."""
+        cluster = self.sharded(3, start=False, **options)
+        ahead, behind, _ = cluster.nodes
+        clock = Clock(ahead)
+        ahead.environment = clock.environment
+        lead(cluster.start(), ahead, behind)
+        clock.set_ahead(PATIENCE)
+        wait_until("the clock has stepped", lambda: int(ahead.call("TIME")[0]) > time.time() + PATIENCE / 2)
+        return cluster, self.connect(ahead)
+
+
+class ScriptTime(Skewed):
+    def test_time_does_not_go_back_for_a_key(self):
+        cluster, client = self.start(split=[0])
+        for shard in 0, 1:
+            client.call("EVAL", "redis.call('rpush', KEYS[2], redis.call('time')[1])", 2, key_of(cluster, shard), "times")
+        earlier, later = map(int, client.call("LRANGE", "times", 0, -1))
+        with expected_failure("not greater"):
+            self.assertGreaterEqual(later, earlier)
+
+
+class FlushOrder(Skewed):
+    def test_undo_does_not_reverse_an_earlier_flush(self):
+        cluster, client = self.start()
+        cluster.run("MOVE", 1, 1)
+        for database in 0, 1:
+            for words in ("SELECT", database), ("SET", "key", 1), ("FLUSHDB",):
+                client.call(*words)
+        self.risky_ctl(cluster, "undo", "flush", "--yes")
+        client.call("SELECT", 0)
+        with expected_failure("^b'1'"):
+            self.assertIsNone(client.call("GET", "key"))
+
+
+class BrokenLink(Case):
+    def test_a_ready_node_serves_every_shard(self):
+        links = self.enterContext(network.Network())
+        cluster = self.sharded(3, split=[0], network=links, insecure="yes", autopilot="on")
+        first, second, third = cluster.nodes
+        lead(cluster, first, second)
+        key, client = key_of(cluster, 1), self.connect(third)
+        links.cut(second, third)
+
+        def outcome():
+            return ask(client, "GET", key) if third.http("/readyz")[0] == 200 else None
+        happens(lambda: outcome() is None, 20)
+        with expected_failure("CLUSTERDOWN"):
+            self.assertIsNone(outcome())
+
+
+if __name__ == "__main__":
+    network.enter()
+    if network.is_entered():
+        network.run("ip", "link", "set", "lo", "up")
+    harness.main()

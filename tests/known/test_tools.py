@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""Known issues of kvctl: commands that destroy data which they were not asked to change."""
+
+from known import PATIENCE, Case, expected_failure, happens, harness
+
+from harness import Client, wait_until
+from mirroring import Background
+from reference import Redis
+from undoing import fill, now
+
+
+class LiveImport(Case):
+    def setUp(self):
+        self.target, self.client = self.single()
+        self.redis = self.enterContext(Redis())
+        self.url = f"redis://127.0.0.1:{self.redis.port}"
+        with Client(self.redis.port, PATIENCE) as source:
+            source.call("SET", "key", "imported")
+        self.importer = Background(self, self.target, "import", self.url, "--follow").wait_for("all keys are copied")
+
+    def test_the_verification_keeps_a_newer_write(self):
+        self.client.call("SET", "key", "newer")
+        self.importer.process.terminate()
+        self.importer.process.wait(PATIENCE)
+        with expected_failure("imported"):
+            self.assertEqual(self.client.call("GET", "key"), b"newer")
+
+    def test_a_retry_keeps_what_the_source_has_lost(self):
+        self.redis.stop()
+        self.redis.start()
+        self.importer.process.wait(PATIENCE)
+        self.assertEqual(self.client.call("GET", "key"), b"imported")
+
+        self.risky_ctl(self.target, "import", self.url)
+        with expected_failure("^None"):
+            self.assertEqual(self.client.call("GET", "key"), b"imported")
+
+
+class PromotedStandby(Case):
+    def setUp(self):
+        self.primary, source = self.single()
+        self.standby, self.client = self.single(cluster_token="standby")
+        self.token = source.call("KV.LOCK", "old", 600_000, "owner")
+        self.archive = f"file://{self.directory()}"
+        Background(self, self.primary, "backup", "stream", self.archive)
+        wait_until("the archive has a snapshot", lambda: self.primary.kvctl("backup", "verify", self.archive).returncode == 0, PATIENCE)
+        self.follow().wait_for("following changes").stop()
+
+    def follow(self):
+        return Background(self, self.standby, "import", "--follow", self.archive)
+
+    def test_a_restarted_follower_keeps_new_keys(self):
+        self.client.call("SET", "key", "new")
+        follower = self.follow()
+
+        def wait_following(times):
+            wait_until("kvctl follows or exits", lambda: follower.process.poll() is not None
+                       or follower.log().count("following changes") >= times, PATIENCE)
+        wait_following(1)
+        self.ctl(self.primary, "shard", "add")  # The standby needs a full copy after this.
+        wait_following(2)
+        with expected_failure("^None"):
+            self.assertEqual(self.client.call("GET", "key"), b"new")
+
+    def test_fencing_tokens_keep_increasing(self):
+        with expected_failure("^1 not greater"):
+            self.assertGreater(self.client.call("KV.LOCK", "new", 600_000, "owner"), self.token)
+
+
+class UndoSince(Case):
+    def setUp(self):
+        self.nodes, self.client = self.single()
+        self.client.call("MSET", "draft", "the only copy", "post:1", "original")
+        self.undo = "undo", "since", now(self.client), "--prefix", "post:", "--yes"
+
+    def test_a_renamed_value_survives(self):
+        self.client.call("RENAME", "draft", "post:2")
+        self.risky_ctl(self.nodes, *self.undo)
+        with expected_failure(r"\[None, None\]"):
+            self.assertIn(b"the only copy", self.client.call("MGET", "draft", "post:2"))
+
+    def test_a_repetition_keeps_later_writes(self):
+        self.client.call("SET", "post:1", "mistake")
+        self.ctl(self.nodes, *self.undo)
+        self.client.call("SET", "post:1", "edited")
+        self.risky_ctl(self.nodes, *self.undo)
+        with expected_failure("original"):
+            self.assertEqual(self.client.call("GET", "post:1"), b"edited")
+
+
+class UnconfirmedEviction(Case):
+    def test_a_budget_without_its_unit_needs_confirmation(self):
+        cluster, client = self.single()
+        fill(client, 1000)
+        self.risky_ctl(cluster, "database", "set", 0, "--policy", "allkeys-lru", "--max-bytes", 100)
+        with expected_failure("keys are evicted"):
+            self.assertFalse(happens(lambda: client.call("DBSIZE") < 1000, 20), "keys are evicted")
+
+    def test_a_member_that_is_too_small_needs_confirmation(self):
+        cluster, client = self.single()
+        client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        fill(client, 50_000, prefix="x" * 1000)
+        self.assertEqual(client.call("DBSIZE"), 50_000)
+
+        small = cluster.joiner("small").start({"memory-limit": "128mb"})
+        self.risky_ctl(cluster, "member", "add", small.name, f"{small.host}:{small.peer_port}", "--wait")
+        with expected_failure("keys are evicted"):
+            self.assertFalse(happens(lambda: client.call("DBSIZE") < 50_000, 20), "keys are evicted")
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,152 @@
+#!/usr/bin/env python3
+"""Known issues in which a request waits for something that should not concern it."""
+
+import random
+
+from known import Case, expected_failure, happens, harness, has_input
+
+import faultio
+from harness import wait_until
+from importing import run
+from undoing import fill
+
+
+class Waits(Case):
+    def submit(self, node, *words):
+        """Sends a command on a new connection, and returns that once the node has read the command."""
+        client = self.connect(node)
+        client.send(*words)
+        node.call("PING")
+        return client
+
+
+class Starvation(Waits):
+    def test_a_long_write_does_not_overtake_a_waiting_one(self):
+        cluster, client = self.single(script_time_limit=60_000)
+        (node,) = cluster.nodes
+        client.call("SET", "a", 1)
+        self.submit(node, "EVAL", "redis.call('get', KEYS[1]) while true do end", 1, "a")
+        older = self.submit(node, "DEL", "a", "b")
+        self.assertFalse(has_input(older, 0.5))
+
+        younger = self.submit(node, "EVAL", "for i = 1, 20000 do redis.call('incr', KEYS[1]) end", 1, "b")
+        has_input(younger, 20)
+        client.call("SCRIPT", "KILL")
+        older.read()
+        self.assertIsNone(younger.read())
+        with expected_failure("^None"):
+            self.assertEqual(client.call("GET", "b"), b"20000")
+
+
+class RestartedScript(Waits):
+    def test_other_keys_stay_writable(self):
+        cluster, client = self.single(script_time_limit=60_000)
+        (node,) = cluster.nodes
+        # The pauses double, so that at any speed the script soon reads a key that has changed since its TIME.
+        script = "redis.call('time') for key = 1, 40 do for _ = 1, 2 ^ key do end redis.call('get', key) end"
+        self.assertFalse(has_input(self.submit(node, "EVAL", script, 0), 0.5))
+        client.call("SET", "unrelated", 0)
+        for key in range(40):
+            self.submit(node, "SET", key, 1)
+
+        def is_blocked():
+            client.send("SET", "unrelated", 1)
+            return not (has_input(client, 3) and client.read())
+        with expected_failure("a write waits"):
+            self.assertFalse(happens(is_blocked, 30), "a write waits")
+
+
+class HungReads(Waits):
+    def setUp(self):
+        self.nodes = self.cluster(3, start=False, memory_limit="256mb")
+        faults = {node: faultio.Faults(node) for node in self.nodes.nodes}
+        for node, fault in faults.items():
+            node.environment = fault.environment
+        self.leader, self.follower = self.nodes.start().leader(), self.nodes.followers()[0]
+        self.faults = faults[self.leader]
+
+    def hang_old_values(self):
+        client = self.connect(self.leader)
+        for key in range(100):
+            client.call("SET", key, random.randbytes(400_000))
+        self.faults.arm(faultio.READ, faultio.HANG)
+
+    def test_a_read_ends_after_the_disk_timeout(self):
+        self.hang_old_values()
+        reader = self.submit(self.follower, "GET", 0)
+        wait_until("a read hangs", lambda: self.faults.hits)
+        with expected_failure("no reply"):
+            self.assertTrue(has_input(reader, 30), "no reply")
+
+    def test_a_returning_follower_does_not_block_the_event_loop(self):
+        self.follower.kill()
+        client = self.connect(self.leader)
+        self.hang_old_values()
+        self.follower.start()
+
+        def is_blocked():
+            client.send("PING")
+            return not (has_input(client, 3) and client.read())
+        with expected_failure("PING waits"):
+            self.assertFalse(happens(is_blocked, 15), "PING waits")
+
+
+class DelayedInvalidation(Waits):
+    def test_a_write_is_not_acknowledged_before_its_invalidation_is_sent(self):
+        cluster, writer = self.single()
+        fill(writer, 20_000, value="x" * 1000)
+        reader = self.connect(cluster.nodes[0])
+        reader.send_raw(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET cached\r\nKV.RANGE order: order; LIMIT 20000\r\n")
+        received = bytearray()
+
+        def receive_until(text, seconds):
+            """A closed connection clears the cache, so it counts as well."""
+            while text not in received[-(1 << 21):] and has_input(reader, seconds):
+                received.extend(reader.socket.recv(1 << 20) or text)
+            return text in received
+        self.assertTrue(receive_until(b"order:", 20), received[-200:])
+
+        writer.send("SET", "cached", 1)
+        is_acknowledged = has_input(writer, 10)
+        cluster.nodes[0].pause()
+        with expected_failure("the cache hides the write"):
+            self.assertTrue(not is_acknowledged or receive_until(b"invalidate", 1), "the cache hides the write")
+
+
+class SlowSearches(Waits):
+    TEXT = " ".join(f"word{n}" for n in range(500))
+    COSTLY = "|".join(f"*none{n}*" for n in range(100))
+
+    def setUp(self):
+        cluster, self.client = self.single(search_timeout=60_000)
+        (self.node,) = cluster.nodes
+        self.client.call(*"FT.CREATE docs PREFIX 1 doc: SCHEMA text TEXT v VECTOR FLAT 6 DIM 1 TYPE FLOAT32 DISTANCE_METRIC L2".split())
+        run(self.client, map(self.document, range(8000)))
+        self.assertEqual(self.client.call("FT.SEARCH", "docs", "*", "LIMIT", 0, 0), [8000])
+
+    def document(self, number):
+        return "HSET", f"doc:{number}", "text", self.TEXT, "v", bytes(4)
+
+    def test_a_filtered_knn_delays_no_unrelated_write(self):
+        self.submit(self.node, "FT.SEARCH", "docs", f"({self.COSTLY})=>[KNN 1 @v $v]", "PARAMS", 2, "v", bytes(4), "DIALECT", 2)
+        loader = self.connect(self.node)
+        for first in range(8000, 9000, 20):
+            loader.send_raw(b"".join(loader.encode(self.document(first + n)) for n in range(20)))
+            if not all(has_input(loader, 0.5) and loader.read() for _ in range(20)):
+                break
+        self.client.send("SET", "unrelated", 1)
+        with expected_failure("no reply"):
+            self.assertTrue(has_input(self.client, 1), "no reply")
+
+    def test_many_searches_end_in_time_and_leave_room_for_other_reads(self):
+        self.client.call("RPUSH", "list", *range(50_000))
+        searches = [self.submit(self.node, "FT.SEARCH", "docs", self.COSTLY, "TIMEOUT", 1000, "DIALECT", 2) for _ in range(36)]
+        self.client.send("LRANGE", "list", 0, -1)
+        with expected_failure("no reply"):
+            self.assertTrue(has_input(self.client, 3), "no reply")
+        with expected_failure("no timeout"):
+            self.assertTrue(has_input(searches[-1], 0), "no timeout")
+
+
+if __name__ == "__main__":
+    harness.main()
