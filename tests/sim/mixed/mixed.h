@@ -8,7 +8,7 @@
  * between its request and its reply. Expiry and eviction are events of the same order, which the oracle accepts only
  * if the key's TTL or the database's policy allows them.
  *
- * The oracle judges permissions itself (mixed_access.h). It excuses only what mixed_exemptions.def lists. */
+ * The oracle judges permissions itself (mixed_access.h). It excuses anomalies only through mixed_exemption.h. */
 #ifndef KV_TESTS_SIM_MIXED_MIXED_H
 #define KV_TESTS_SIM_MIXED_MIXED_H
 

@@ -6,8 +6,6 @@
 #include "storage/base/mem.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
-#define STALE_MS 1000u
-
 struct entry {
     const struct mixed_client *client;
     struct mixed_op read; /* A shallow copy. Its causes cover the life of the entry. */
@@ -85,10 +83,11 @@ void mixed_cache_add_hits(struct mixed *mixed, uint64_t position, uint64_t keys,
         const bool is_own = outlives_reply(entry, event);
         const uint64_t since_ms = event->time_ms > read->answered_ms ? event->time_ms
                                                                      : read->answered_ms;
-        if ((!is_own && entry->end_ms < since_ms + STALE_MS) ||
-            MIXED_IS_EXEMPT(mixed, is_own ? ANOMALY_HIDDEN_WRITE : ANOMALY_STALE_CACHE, .op = read,
-                            .ms = (int64_t)(is_own ? event->op->answered_ms : since_ms + STALE_MS),
-                            .end_at = entry->end_at))
+        if ((!is_own && entry->end_ms < since_ms + MIXED_STALE_MS) ||
+            MIXED_IS_EXEMPT(
+                mixed, is_own ? ANOMALY_HIDDEN_WRITE : ANOMALY_STALE_CACHE, .op = read,
+                .ms = (int64_t)(is_own ? event->op->answered_ms : since_ms + MIXED_STALE_MS),
+                .end_at = entry->end_at))
             continue;
 
         sim_note(mixed->sim, "oracle: operation %u is cached until %llu us, despite %s %llu",

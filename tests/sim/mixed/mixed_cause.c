@@ -21,6 +21,7 @@
 struct core_history {
     uint64_t faulty_ms, leading_ms, full_disk_ms;
     uint64_t life;
+    uint64_t own_life, starting_ms; /* Unlike its node, a core also starts when a replica moves. */
     uint64_t map_due_ms; /* After a restart, it may wait for the current shard map until then. */
 };
 
@@ -34,8 +35,17 @@ struct shard_history {
     uint64_t owning_ms[MIXED_KEYS];
 };
 
+/* A period in which disks of these shards were reading. */
+struct reading {
+    uint64_t end_ms;
+    uint32_t duration_ms, shards;
+};
+
 struct mixed_monitor {
-    uint64_t sampled_ms, reading_ms;
+    uint64_t sampled_ms;
+    struct buf readings;
+    int64_t clock_ahead_ms, clock_behind_ms;
+    uint64_t reopen_count, reopened_ms; /* Of stores, after a snapshot transfer. */
     uint64_t fault_count;
     struct buf fault_times;
     uint64_t bad_network_ms;
@@ -234,12 +244,36 @@ static void sample_limits(const struct mixed *mixed, uint64_t now_ms)
     }
 }
 
-static bool is_reading(const struct sim *sim)
+static void sample_reads(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < sim->core_count; i++) {
-        if (sim->nodes[i].disk.lanes[DISK_LANE_READ].first != NULL) return true;
+    struct reading reading = {.end_ms = now_ms,
+                              .duration_ms = (uint32_t)(now_ms - monitor->sampled_ms)};
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (node->disk.lanes[DISK_LANE_READ].first != NULL) reading.shards |= 1u << node->shard_id;
     }
-    return false;
+    if (reading.shards != 0 && reading.duration_ms != 0)
+        buf_append(&monitor->readings, &reading, sizeof reading);
+}
+
+static void sample_clocks(const struct sim *sim, struct mixed_monitor *monitor)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->node_count; node++) {
+        const int64_t ahead_ms = (int64_t)sim_node_wall_ms(node) - (int64_t)sim_right_ms(sim);
+        if (ahead_ms > monitor->clock_ahead_ms) monitor->clock_ahead_ms = ahead_ms;
+        if (-ahead_ms > monitor->clock_behind_ms) monitor->clock_behind_ms = -ahead_ms;
+    }
+}
+
+static void sample_starts(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        struct core_history *core = &monitor->cores[node->id];
+        if (core->own_life != node->life) core->starting_ms = now_ms;
+        core->own_life = node->life;
+    }
+
+    if (monitor->reopen_count != sim->counts.reopens) monitor->reopened_ms = now_ms;
+    monitor->reopen_count = sim->counts.reopens;
 }
 
 static void sample(const struct mixed *mixed)
@@ -247,7 +281,7 @@ static void sample(const struct mixed *mixed)
     struct sim *sim = mixed->sim;
     struct mixed_monitor *monitor = mixed->monitor;
     const uint64_t now_ms = mixed_now_ms(mixed);
-    if (is_reading(sim)) monitor->reading_ms += now_ms - monitor->sampled_ms;
+    sample_reads(sim, monitor, now_ms);
     monitor->sampled_ms = now_ms;
 
     if (mixed->features.has_faults) {
@@ -256,7 +290,9 @@ static void sample(const struct mixed *mixed)
         monitor->fault_count = fault_count;
         sample_network(sim, monitor, now_ms);
         sample_cores(sim, monitor, now_ms);
+        sample_clocks(sim, monitor);
     }
+    sample_starts(sim, monitor, now_ms);
     sample_leaders(sim, monitor, now_ms);
     sample_owners(mixed, now_ms);
     sample_limits(mixed, now_ms);
@@ -281,7 +317,9 @@ void mixed_cause_close(struct mixed *mixed)
 {
     observed = NULL;
     mixed->sim->on_event = NULL;
-    if (mixed->monitor != NULL) buf_close(&mixed->monitor->fault_times);
+    if (mixed->monitor == NULL) return;
+    buf_close(&mixed->monitor->fault_times);
+    buf_close(&mixed->monitor->readings);
     mem_free(mixed->monitor);
 }
 
@@ -292,9 +330,20 @@ static uint64_t before(uint64_t time_ms, uint64_t span_ms)
     return time_ms > span_ms ? time_ms - span_ms : 1;
 }
 
-uint64_t mixed_cause_reading_ms(const struct mixed *mixed)
+uint64_t mixed_cause_reading_ms(const struct mixed *mixed, uint32_t shards, uint64_t since_ms)
 {
-    return mixed->monitor->reading_ms;
+    const struct reading *readings = (const struct reading *)mixed->monitor->readings.data;
+    uint64_t sum_ms = 0;
+    for (uint64_t i = 0; i < mixed->monitor->readings.size / sizeof *readings; i++) {
+        if (readings[i].end_ms > since_ms && (readings[i].shards & shards) != 0)
+            sum_ms += readings[i].duration_ms;
+    }
+    return sum_ms;
+}
+
+int64_t mixed_cause_clock_error_ms(const struct mixed *mixed)
+{
+    return mixed->monitor->clock_ahead_ms + mixed->monitor->clock_behind_ms;
 }
 
 bool mixed_cause_fault_began(const struct mixed *mixed, uint64_t from_ms, uint64_t to_ms)
@@ -428,16 +477,46 @@ static void collect_outages(const struct mixed *mixed, struct mixed_op *op, uint
     }
 }
 
-static void collect_watch(const struct mixed_monitor *monitor, struct mixed_op *op)
+static void collect_placement(const struct mixed *mixed, struct mixed_op *op, uint64_t since_ms)
 {
+    const struct mixed_monitor *monitor = mixed->monitor;
+    uint32_t owners = ALL_SHARDS;
+    for (uint64_t keys = op->keys; keys != 0; keys &= keys - 1)
+        owners &= owners_of(monitor, (uint32_t)__builtin_ctzll(keys), since_ms);
+    op->causes.has_one_owner = owners != 0;
+
+    op->causes.is_node_faulty |= monitor->bad_network_ms >= since_ms;
+    for (uint32_t id = 0; id < mixed->sim->core_count; id++) {
+        if (mixed->sim->nodes[id].number == op->node)
+            op->causes.is_node_faulty |= monitor->cores[id].faulty_ms >= since_ms;
+    }
+}
+
+/* A replica remembers deletions only from the time at which it has opened its store and caught up. */
+static bool may_leader_have_reopened(const struct mixed *mixed, uint32_t shard, uint64_t since_ms)
+{
+    const uint64_t opened_ms = before(since_ms, RECOVERY_MS);
+    for (uint32_t i = 0; i < mixed->sim->node_count; i++) {
+        const struct core_history *core =
+            &mixed->monitor->cores[sim_core(mixed->sim, shard, i)->id];
+        if (core->leading_ms >= since_ms && core->starting_ms >= opened_ms) return true;
+    }
+    return mixed->monitor->reopened_ms >= opened_ms;
+}
+
+static void collect_watch(const struct mixed *mixed, struct mixed_op *op)
+{
+    const struct mixed_monitor *monitor = mixed->monitor;
     const uint64_t since_ms = op->watch->sent_ms;
     for (uint64_t keys = op->watch->keys; keys != 0; keys &= keys - 1) {
         const uint32_t key = (uint32_t)__builtin_ctzll(keys);
         const uint32_t owners = owners_of(monitor, key, since_ms);
         if (monitor->moved_ms[key] >= since_ms) op->causes.moved |= UINT64_C(1) << key;
         for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {
-            if ((owners >> id & 1) != 0 && monitor->shards[id].elected_ms >= since_ms)
-                op->causes.failed_over |= UINT64_C(1) << key;
+            if ((owners >> id & 1) == 0 || monitor->shards[id].elected_ms < since_ms) continue;
+            op->causes.failed_over |= UINT64_C(1) << key;
+            if (may_leader_have_reopened(mixed, id, since_ms))
+                op->causes.forgotten |= UINT64_C(1) << key;
         }
     }
 }
@@ -467,5 +546,6 @@ void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
     for (uint32_t i = 0; i < MIXED_DATABASES; i++)
         causes->full_budgets |= (uint32_t)(monitor->full_budget_ms[i] >= reported_ms) << i;
 
-    if (op->watch != NULL) collect_watch(monitor, op);
+    collect_placement(mixed, op, since_ms);
+    if (op->watch != NULL) collect_watch(mixed, op);
 }

@@ -23,12 +23,16 @@ struct mixed_causes {
     /* By shard: the shards together with which it would have had an outage. */
     uint8_t outages[SIM_SHARDS_MAX];
     bool is_reset;         /* A fault has reset a client connection of its node. */
+    bool is_node_faulty;   /* A fault has hit that node itself, or delayed all traffic. */
+    bool has_one_owner;    /* One shard has owned all its keys. */
     bool has_full_disk;    /* Of a shard that the operation needs. */
     bool has_migration;    /* Likewise, since the request. */
     bool has_full_index;   /* max-index-memory was reached. */
     uint32_t full_budgets; /* A bit for each database that has reached its budget. */
     /* The watched keys whose slot has moved since WATCH, and those whose shard has got a new leader. */
     uint64_t moved, failed_over;
+    /* Those of the latter whose leader has restarted or installed a snapshot. */
+    uint64_t forgotten;
     /* Of a Cluster client: why the masters may have no record of its topology. */
     bool is_topology_undelivered, is_topology_forgotten;
 };
@@ -46,8 +50,10 @@ bool mixed_cause_fault_began(const struct mixed *mixed, uint64_t from_ms, uint64
 uint64_t mixed_cause_keys_of(const struct mixed *mixed, uint32_t shard);
 /* Returns true if the link between two nodes has had a fault since @since_ms. */
 bool mixed_cause_was_cut(const struct mixed *mixed, uint32_t from, uint32_t to, uint64_t since_ms);
-/* Returns for how long in this run some disk was reading a value for a client. */
-uint64_t mixed_cause_reading_ms(const struct mixed *mixed);
+/* Returns for how long since @since_ms a disk of one of the @shards was reading a value for a client. */
+uint64_t mixed_cause_reading_ms(const struct mixed *mixed, uint32_t shards, uint64_t since_ms);
+/* Returns the most that a wall clock has been ahead in this run, plus the most that one has been behind. */
+int64_t mixed_cause_clock_error_ms(const struct mixed *mixed);
 void mixed_cause_close(struct mixed *mixed);
 
 #endif

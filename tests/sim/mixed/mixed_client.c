@@ -75,7 +75,6 @@ static void begin_wait(struct mixed_client *client)
 {
     client->due_ms = mixed_now_ms(client->mixed) +
                      (client->timeout_ms != 0 ? client->timeout_ms : MIXED_WAIT_MS);
-    client->reading_ms = mixed_cause_reading_ms(client->mixed);
 }
 
 static void begin_pipeline(struct mixed_client *client)
@@ -270,14 +269,13 @@ static void check_wait(struct mixed_client *client)
     struct mixed *mixed = client->mixed;
     const struct mixed_op *op = collect_causes(client);
     const uint64_t waited_ms = mixed_now_ms(mixed) - client->progress_ms;
-    const uint64_t reading_ms = mixed_cause_reading_ms(mixed) - client->reading_ms;
     if (MIXED_IS_EXEMPT(mixed, ANOMALY_TIMEOUT, .op = op)) {
         disconnect(client);
         return;
     }
 
     if (waited_ms >= mixed_client_patience_ms(mixed) ||
-        !MIXED_IS_EXEMPT(mixed, ANOMALY_DELAY, .op = op, .ms = (int64_t)reading_ms))
+        !MIXED_IS_EXEMPT(mixed, ANOMALY_DELAY, .op = op))
         sim_fail(mixed->sim, "operation %u (%s) gets no reply for %u ms without a cause", op->id,
                  op->parts[0].command->name, (uint32_t)waited_ms);
     begin_wait(client);

@@ -40,11 +40,12 @@ static bool may_end_by(const struct mixed *mixed, const struct mixed_timer *time
 }
 
 static bool may_last_until(const struct mixed *mixed, const struct mixed_timer *timer,
-                           int64_t time_ms)
+                           int64_t time_ms, bool is_absolute)
 {
     const uint64_t set_ms = timer->unit == 'a' ? 0 : mixed_op_at(mixed, timer->op)->committed_ms;
     const int64_t late_ms = time_ms - (int64_t)(set_ms + timer->ms);
-    return late_ms <= 0 || MIXED_IS_EXEMPT(mixed, ANOMALY_LATE_EXPIRY, .ms = late_ms);
+    return late_ms <= 0 ||
+           MIXED_IS_EXEMPT(mixed, ANOMALY_LATE_EXPIRY, .ms = late_ms, .is_absolute = is_absolute);
 }
 
 bool mixed_compare_is_due(const struct mixed *mixed, int64_t ttl_ms, uint64_t time_ms)
@@ -121,8 +122,9 @@ static bool is_same_ttl(const struct trial *trial, int64_t actual, int64_t expec
     }
     const struct mixed_timer *timer = timer_of(mixed, expected);
     if (timer == NULL) return llabs(actual - expected) < MIXED_LONG_TTL_S * 1000 / 2;
-    return may_end_by(mixed, timer, last + actual + unit_ms, is_deadline || timer->unit == 'a') &&
-           may_last_until(mixed, timer, first + actual - unit_ms);
+    const bool is_absolute = is_deadline || timer->unit == 'a';
+    return may_end_by(mixed, timer, last + actual + unit_ms, is_absolute) &&
+           may_last_until(mixed, timer, first + actual - unit_ms, is_absolute);
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */

@@ -6,9 +6,14 @@
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define OPEN_BATCH_MS 100u /* How long a change waits for the log on a slow disk. */
+#define ARRIVAL_MS 200u /* Requests that are sent this far apart reach a lock in the same order. */
+#define BATCH_WAIT_MS 500u
+#define CACHE_RESET_MS 2900 /* 2.5 s on a clock that is 10% slow, and the way to the client. */
+#define SEARCHES "ft.search ft.aggregate ft.hybrid ft.tagvals"
 #define LCS_PRODUCT_MAX 134217728u
 #define ROUNDING_MS 3
 #define WALL_CLOCK_MS 60
+#define EQUAL_TTLS_MS 40 /* 20 ms, and the longest delay of a fast link. */
 #define DRIFT_MS 1000
 #define LATE_MS 1500 /* A TTL also grows with each copy to another shard. */
 
@@ -37,6 +42,14 @@ static uint64_t grown_keys(const struct mixed_anomaly *anomaly)
             keys |= part->keys;
     }
     return keys;
+}
+
+static bool has_form(const struct mixed_op *op, const char *names)
+{
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (mixed_form_is(&op->parts[i], names)) return true;
+    }
+    return false;
 }
 
 static bool has_keys(const struct mixed_anomaly *anomaly)
@@ -167,22 +180,41 @@ static bool shares_outage(const struct mixed_anomaly *anomaly)
     return is_batched_in_outage(anomaly) || may_be_locked_by_outage(anomaly);
 }
 
+static bool may_make_worker(const struct mixed_part *part)
+{
+    return (part->command->flags & CMD_BLOCKS) != 0 ||
+           mixed_has_text(buf_slice(&part->args), "bull:");
+}
+
+static bool shares_outage_as_worker(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    for (uint32_t id = op->connection; id <= op->id; id++) {
+        const struct mixed_op *other = mixed_op_at(anomaly->mixed, id);
+        for (uint32_t i = 0; i < other->part_count && other->connection == op->connection; i++) {
+            if (may_make_worker(&other->parts[i])) return shares_outage(anomaly);
+        }
+    }
+    return false;
+}
+
 static bool is_reset(const struct mixed_anomaly *anomaly)
 {
     return anomaly->op->causes.is_reset;
 }
 
-static bool uses_cluster_port(const struct mixed_anomaly *anomaly)
+static bool scans_on_cluster_port(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->op->uses_cluster_port;
+    return anomaly->op->uses_cluster_port && has_form(anomaly->op, "scan dbsize");
 }
 
-/* The restart locks the database, and therefore waits for the script of mixed_stall.c. */
+/* The restart locks the database, and therefore waits for the script of mixed_stall.c in database 0. */
 static bool restarts_behind_endless_script(const struct mixed_anomaly *anomaly)
 {
     const struct mixed_op *op = anomaly->op;
     const struct mixed_event *events = (const struct mixed_event *)anomaly->mixed->events.data;
     if (!anomaly->mixed->is_stalled || op->wrapper != MIXED_SCRIPT) return false;
+    if (op->database != 0 && (op->keys & mixed_form_database_keys(0)) == 0) return false;
 
     for (uint64_t at = op->sent_position; at < mixed_position(anomaly->mixed); at++) {
         const bool expires = events[at].kind == MIXED_EXPIRY ||
@@ -200,46 +232,117 @@ static uint64_t awaited_keys(const struct mixed_op *op)
     return used_keys(op) | (drops_documents ? mixed_form_database_keys(op->database) : 0);
 }
 
-/* A write to one of the keys that it locks has committed during the last wait. */
-static bool is_queue_moving(const struct mixed_anomaly *anomaly)
+static bool may_span_shards(const struct mixed *mixed, const struct mixed_op *op)
+{
+    return mixed->sim->options.shards && __builtin_popcount(batch_shards(mixed, op)) > 1;
+}
+
+/* Returns when the wait began that has just ended without a reply. */
+static uint64_t wait_start_ms(const struct mixed *mixed)
+{
+    return mixed_now_ms(mixed) - MIXED_WAIT_MS;
+}
+
+/* @other uses a key that @op needs, and may have locked it during the last wait. An operation is its own rival. */
+static bool is_rival(const struct mixed *mixed, const struct mixed_op *op,
+                     const struct mixed_op *other)
+{
+    const uint64_t end_ms = other->committed_ms != MIXED_NEVER ? other->committed_ms
+                                                               : other->answered_ms;
+    return other == op ||
+           ((awaited_keys(op) & awaited_keys(other)) != 0 && end_ms >= wait_start_ms(mixed));
+}
+
+/* Returns a time by which @op had its current place in the lock queues. */
+static uint64_t arrival_ms(const struct mixed *mixed, const struct mixed_op *op)
+{
+    uint64_t time_ms = op->sent_ms;
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        /* A command starts after its predecessors, and starts again if its batch is dissolved. */
+        if (other != op && other->pipeline_first == op->pipeline_first) {
+            const uint64_t turn_ms = id < op->id ? other->answered_ms : op->sent_ms;
+            if (turn_ms + BATCH_WAIT_MS > time_ms) time_ms = turn_ms + BATCH_WAIT_MS;
+        }
+        /* When a client times out, commands that have waited about as long go to the back of their queues. */
+        if (other->has_timed_out && other->abandoned_ms > time_ms) time_ms = other->abandoned_ms;
+    }
+    return time_ms + ARRIVAL_MS;
+}
+
+/* A rival that is older, or one that is younger, has committed during the last wait. */
+static bool has_rival_committed(const struct mixed_anomaly *anomaly, bool is_older)
 {
     const struct mixed *mixed = anomaly->mixed;
+    const uint64_t arrived_ms = arrival_ms(mixed, anomaly->op);
     for (uint32_t id = 0; id < mixed_op_count(mixed) && mixed->sim->options.shards; id++) {
         const struct mixed_op *other = mixed_op_at(mixed, id);
-        if ((other->keys & awaited_keys(anomaly->op)) != 0 && other->committed_ms != MIXED_NEVER &&
-            other->committed_ms + MIXED_WAIT_MS >= mixed_now_ms(mixed))
+        if (other->committed_ms == MIXED_NEVER || other->committed_ms < wait_start_ms(mixed))
+            continue;
+        if (is_rival(mixed, anomaly->op, other) && (other->sent_ms <= arrived_ms) == is_older)
             return true;
     }
     return false;
+}
+
+static bool is_queue_moving(const struct mixed_anomaly *anomaly)
+{
+    return has_rival_committed(anomaly, true);
+}
+
+/* Such a write has no place in a queue, and needs a moment at which all its keys are free. */
+static bool is_overtaken_within_shard(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    return exclusive_keys(op) != 0 && __builtin_popcountll(used_keys(op)) > 1 &&
+           op->causes.has_one_owner && has_rival_committed(anomaly, false);
 }
 
 /* With drift, the leader corrects its clock offset every second. The client's patience still bounds the wait. */
 static bool restarts_over_slow_links(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
+    const struct mixed_op *op = anomaly->op;
+    if (mixed->features.links == LINKS_FAST) return false;
+
     /* The simulator's retention is so small that any compaction can drop a snapshot. */
-    const bool may_lose_snapshot = mixed_form_is(anomaly->op->parts,
-                                                 "ft.search ft.aggregate ft.hybrid ft.tagvals");
-    return mixed->features.links != LINKS_FAST &&
-           (anomaly->op->causes.has_migration || may_lose_snapshot || mixed->features.has_drift);
+    if (mixed_form_is(op->parts, SEARCHES)) return may_span_shards(mixed, op);
+    if (!op->causes.has_migration && !mixed->features.has_drift) return false;
+
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        if (is_rival(mixed, op, other) && may_span_shards(mixed, other)) return true;
+    }
+    return false;
 }
 
-/* A simulated disk serves one read at a time, and a command may read hundreds of elements. */
+/* A simulated disk serves one read at a time, and a command may read hundreds of elements while it holds its locks. */
 static bool are_disks_reading(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->ms >= MIXED_WAIT_MS / 2;
+    const struct mixed *mixed = anomaly->mixed;
+    uint32_t shards = 0;
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        if (is_rival(mixed, anomaly->op, other)) shards |= batch_shards(mixed, other);
+    }
+    return mixed_cause_reading_ms(mixed, shards, wait_start_ms(mixed)) >= MIXED_WAIT_MS / 2;
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-static bool has_full_disk(const struct mixed_anomaly *anomaly)
+static bool writes_to_full_disk(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->op->causes.has_full_disk;
+    return anomaly->op->causes.has_full_disk && !is_read(anomaly->op);
 }
 
 static bool has_full_index(const struct mixed_anomaly *anomaly)
 {
     return anomaly->op->causes.has_full_index;
+}
+
+static bool searches_full_index(const struct mixed_anomaly *anomaly)
+{
+    return has_full_index(anomaly) && has_form(anomaly->op, SEARCHES " ft.dropindex");
 }
 
 static bool grows_full_index(const struct mixed_anomaly *anomaly)
@@ -264,11 +367,7 @@ static bool grows_full_database(const struct mixed_anomaly *anomaly)
 
 static bool swaps_in_transaction(const struct mixed_anomaly *anomaly)
 {
-    const struct mixed_op *op = anomaly->op;
-    for (uint32_t i = 0; i < op->part_count && op->wrapper != MIXED_ALONE; i++) {
-        if (mixed_form_is(&op->parts[i], "swapdb")) return true;
-    }
-    return false;
+    return anomaly->op->wrapper != MIXED_ALONE && has_form(anomaly->op, "swapdb");
 }
 
 static bool exceeds_lcs_limit(const struct mixed_anomaly *anomaly)
@@ -292,8 +391,8 @@ static bool is_blocking_once(const struct mixed_anomaly *anomaly)
 
 static bool is_once_among_shards(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->mixed->sim->options.shards && anomaly->part != NULL &&
-           mixed_form_is(anomaly->part, "kv.once");
+    return anomaly->op->wrapper > MIXED_ONCE && may_span_shards(anomaly->mixed, anomaly->op) &&
+           anomaly->part != NULL && mixed_form_is(anomaly->part, "kv.once");
 }
 
 /* ---- WATCH ----------------------------------------------------------------------------------- */
@@ -305,7 +404,7 @@ static bool has_watched_key_moved(const struct mixed_anomaly *anomaly)
 
 static bool has_absent_key_failed_over(const struct mixed_anomaly *anomaly)
 {
-    return (anomaly->op->causes.failed_over & anomaly->keys) != 0;
+    return (anomaly->op->causes.forgotten & anomaly->keys) != 0;
 }
 
 static bool is_watched_key_written(const struct mixed_anomaly *anomaly)
@@ -377,15 +476,23 @@ static bool has_other_keys_in_key_order(const struct mixed_anomaly *anomaly)
     return has_key_order(anomaly) && may_be_in_other_shard(anomaly);
 }
 
+/* Nobody has read the reply to the earlier write, which may have been an error. Its own causes end when its client
+ * left, so those of the later write stand in for them. */
 static bool may_earlier_have_failed(const struct mixed_anomaly *anomaly)
 {
-    const struct mixed_causes *causes = &anomaly->op->causes;
-    return causes->has_any_outage || causes->has_full_index || causes->full_budgets != 0;
+    struct mixed_op earlier = *anomaly->earlier;
+    earlier.causes = anomaly->op->causes;
+    earlier.causes.shards = mixed_cause_shards(anomaly->mixed, anomaly->earlier);
+
+    const struct mixed_anomaly error = {.mixed = anomaly->mixed, .op = &earlier};
+    return mixed_cause_has_outage(&earlier, earlier.causes.shards) || shares_outage(&error) ||
+           grows_full_index(&error) || grows_full_database(&error);
 }
 
 static bool is_one_a_script(const struct mixed_anomaly *anomaly)
 {
-    return (anomaly->op->wrapper == MIXED_SCRIPT) != (anomaly->earlier->wrapper == MIXED_SCRIPT);
+    return !anomaly->mixed->sim->options.shards &&
+           (anomaly->op->wrapper == MIXED_SCRIPT) != (anomaly->earlier->wrapper == MIXED_SCRIPT);
 }
 
 static bool scans_shards(const struct mixed_anomaly *anomaly)
@@ -415,6 +522,14 @@ static bool follows_streamed_reply(const struct mixed_anomaly *anomaly)
     return false;
 }
 
+/* A node that runs clears its clients' caches in time, even if it reaches no other. */
+static bool awaits_cache_reset(const struct mixed_anomaly *anomaly)
+{
+    const int64_t stale_ms = (int64_t)(anomaly->end_at / SIM_MS) - anomaly->ms + MIXED_STALE_MS;
+    return has_outage(anomaly) &&
+           (stale_ms <= CACHE_RESET_MS || anomaly->op->causes.is_node_faulty);
+}
+
 /* ---- time ------------------------------------------------------------------------------------ */
 
 static int64_t drift_ms(const struct mixed_anomaly *anomaly)
@@ -422,9 +537,9 @@ static int64_t drift_ms(const struct mixed_anomaly *anomaly)
     return anomaly->mixed->features.has_drift ? DRIFT_MS : 0;
 }
 
-static bool has_clock_jumped(const struct mixed_anomaly *anomaly)
+static int64_t clock_error_ms(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->mixed->sim->counts.jumps > 0;
+    return mixed_cause_clock_error_ms(anomaly->mixed) + drift_ms(anomaly);
 }
 
 static bool is_within_drift(const struct mixed_anomaly *anomaly)
@@ -434,12 +549,27 @@ static bool is_within_drift(const struct mixed_anomaly *anomaly)
 
 static bool is_within_clock_error(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->ms <= WALL_CLOCK_MS + drift_ms(anomaly) || has_clock_jumped(anomaly);
+    return anomaly->ms <= WALL_CLOCK_MS + clock_error_ms(anomaly);
+}
+
+static bool follows_wrong_clock(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->is_absolute &&
+           anomaly->ms <= LATE_MS + mixed_cause_clock_error_ms(anomaly->mixed);
+}
+
+static bool are_ttls_close(const struct mixed_anomaly *anomaly)
+{
+    const bool is_fast = anomaly->mixed->features.links == LINKS_FAST;
+    if (!anomaly->mixed->sim->options.shards) return is_within_drift(anomaly);
+    return anomaly->ms <= (is_fast ? EQUAL_TTLS_MS : WALL_CLOCK_MS) + drift_ms(anomaly);
 }
 
 static bool is_slightly_late(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->ms <= LATE_MS;
+    const struct mixed *mixed = anomaly->mixed;
+    const bool may_change_leader = mixed->features.has_faults || mixed->sim->options.shards;
+    return may_change_leader ? anomaly->ms <= LATE_MS : is_within_drift(anomaly);
 }
 
 static bool is_within_downtime(const struct mixed_anomaly *anomaly)
@@ -470,7 +600,7 @@ static bool may_have_other_clock(const struct mixed_anomaly *anomaly)
 
 static bool may_clock_be_wrong(const struct mixed_anomaly *anomaly)
 {
-    return has_clock_jumped(anomaly) || anomaly->mixed->features.has_drift;
+    return clock_error_ms(anomaly) > 0 && is_within_clock_error(anomaly);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -483,6 +613,9 @@ static const struct exemption {
 #define EXEMPTION(kind, text, condition, page, quotation) {ANOMALY_##kind, text, condition},
 #include "tests/sim/mixed/mixed_exemptions.def"
 #undef EXEMPTION
+#define KNOWN_ISSUE(kind, text, condition, entry) {ANOMALY_##kind, text, condition},
+#include "tests/sim/mixed/mixed_known_issues.def"
+#undef KNOWN_ISSUE
 };
 
 bool mixed_exemption_applies(const struct mixed *mixed, struct mixed_anomaly anomaly)

@@ -1,7 +1,7 @@
 /* mixed_exemption.h - the only way to excuse what a single Redis without faults or limits would not have done.
  *
- * A checker describes such an anomaly, and fails the run unless a row of mixed_exemptions.def permits it. Checkers do
- * not look at the faults or limits of a run themselves. */
+ * A checker describes such an anomaly, and fails the run unless a row of mixed_exemptions.def permits it, or one of
+ * mixed_known_issues.def attributes it to a listed defect. Checkers do not look at the faults or limits of a run. */
 #ifndef KV_TESTS_SIM_MIXED_MIXED_EXEMPTION_H
 #define KV_TESTS_SIM_MIXED_MIXED_EXEMPTION_H
 
@@ -16,7 +16,7 @@ enum mixed_anomaly_kind {
     ANOMALY_STALE_DENIAL, /* A permission is denied although it was granted again. */
     ANOMALY_DISCONNECT,   /* The connection is closed before the reply. */
     ANOMALY_TIMEOUT,      /* The client gives up waiting. */
-    ANOMALY_DELAY,        /* The client waits longer. ms: how long disks have read meanwhile. */
+    ANOMALY_DELAY,        /* The client has waited for another MIXED_WAIT_MS. */
     ANOMALY_ABORT, /* EXEC aborts although no watched key has changed. keys: the absent ones. */
     ANOMALY_MISSED_EXPIRY, /* EXEC succeeds although a watched hash lost a field. position: after that. */
     ANOMALY_REPEATED,  /* A write is executed more than once. */
@@ -32,9 +32,9 @@ enum mixed_anomaly_kind {
     ANOMALY_WRONG_SCAN,     /* A read fits no combination of states. */
     ANOMALY_EARLY_TTL,      /* ms: by how much. */
     ANOMALY_EARLY_DEADLINE, /* The same for an absolute time. */
-    ANOMALY_LATE_EXPIRY,    /* The same for both, in the other direction. */
+    ANOMALY_LATE_EXPIRY,    /* The same for both, in the other direction. is_absolute. */
     ANOMALY_UNEQUAL_TTLS,   /* Equal TTLs of one transaction end ms apart. */
-    /* A script's TIME precedes that of `earlier`, and both have changed keys. Without op, they share a shard. */
+    /* A script's TIME precedes that of `earlier` by ms, and both have changed keys. Without op, they share a shard. */
     ANOMALY_TIME_GOES_BACK,
 };
 
@@ -45,7 +45,8 @@ struct mixed_anomaly {
     struct slice text;
     uint64_t keys, position;
     int64_t ms;
-    uint64_t end_at; /* In microseconds. */
+    bool is_absolute; /* The wall clock was used to set or to report the expiry. */
+    uint64_t end_at;  /* In microseconds. */
     /* A checker does not set this. */
     const struct mixed *mixed;
 };

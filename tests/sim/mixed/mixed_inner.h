@@ -13,7 +13,8 @@
 #define MIXED_SHA_SIZE 41u
 #define MIXED_NEVER UINT64_MAX
 #define MIXED_OVERLOAD_TIMEOUT_MS 300u
-#define MIXED_WAIT_MS 2500u /* Each such period without a reply needs an exemption. */
+#define MIXED_WAIT_MS 2500u  /* Each such period without a reply needs an exemption. */
+#define MIXED_STALE_MS 1000u /* A cached reply that is outdated for longer needs one too. */
 
 #define CHOOSE(mixed, ...)                                                                         \
     ((const uint32_t[]){__VA_ARGS__})[mixed_below(mixed, sizeof((const uint32_t[]){__VA_ARGS__}) / \
@@ -121,7 +122,6 @@ struct mixed_client {
     uint32_t reply_count; /* Received so far for the first of them. */
     const struct mixed_op *watch;
     uint64_t due_ms;      /* When its current wait ends, or it sends the next request. */
-    uint64_t reading_ms;  /* mixed_cause_reading_ms() when that wait began. */
     uint64_t progress_ms; /* When it sent its pipeline, or got the last reply of a long one. */
     uint32_t timeout_ms;  /* After this, an impatient client disconnects; 0: it is patient. */
     bool is_tracking;

@@ -132,6 +132,12 @@ static bool is_limited(const struct oracle *oracle, const struct mixed_op *op)
     return op->user == &oracle->mixed->users[MIXED_LIMITED];
 }
 
+static bool is_data_unavailable(const struct mixed_part *part, const struct resp_node *reply)
+{
+    return (part->keys != 0 || strcmp(part->command->group, "search") == 0) &&
+           (mixed_has_text(reply->text, "CLUSTERDOWN") || mixed_has_text(reply->text, "UNCERTAIN"));
+}
+
 /* Returns what is wrong with the @reply to @part, or to the whole request if that is NULL. NULL: nothing, or only the
  * reference can tell. */
 static const char *judge_refusal(const struct oracle *oracle, const struct mixed_op *op,
@@ -152,7 +158,8 @@ static const char *judge_refusal(const struct oracle *oracle, const struct mixed
         if ((expected >> MIXED_DENIED & 1) != 0) return "a forbidden command is not denied";
         return expected != 0 ? "an internal command is not rejected as unknown" : NULL;
     }
-    if (part != NULL && part->check >= CHECK_ANY) return NULL;
+    /* The reference cannot predict these replies, but a command on data still needs a cause to be unavailable. */
+    if (part != NULL && part->check >= CHECK_ANY && !is_data_unavailable(part, reply)) return NULL;
 
     if (refusal == MIXED_DENIED) {
         counts->mixed_denials++;
@@ -474,7 +481,8 @@ static void check_time(struct oracle *oracle, const struct mixed_event *event, u
         const uint64_t keys = earlier->keys & changed;
         if (keys != 0 && write.time_us < earlier->time_us &&
             !MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_TIME_GOES_BACK, .op = op,
-                             .earlier = earlier->op, .keys = keys))
+                             .earlier = earlier->op, .keys = keys,
+                             .ms = (int64_t)((earlier->time_us - write.time_us) / SIM_MS)))
             fail(oracle, op, buf_slice(&event->reply), "TIME goes back");
     }
     buf_append(&oracle->timed_writes, &write, sizeof write);

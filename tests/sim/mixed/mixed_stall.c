@@ -218,7 +218,7 @@ static void finish(const struct stall *stall)
     end_script(stall);
     const char *elapsed = receive(stall, stall->stamper, "a waiting script");
     if (strncmp(elapsed, ":-", 2) == 0 &&
-        !MIXED_IS_EXEMPT(stall->mixed, ANOMALY_TIME_GOES_BACK, .op = NULL))
+        !MIXED_IS_EXEMPT(stall->mixed, ANOMALY_TIME_GOES_BACK, .ms = strtol(elapsed + 2, NULL, 10)))
         sim_fail(sim, "TIME goes back by %ld ms for a key", strtol(elapsed + 2, NULL, 10));
     (void)receive(stall, stall->range, "KV.RANGE");
     for (uint32_t i = 0; i < WAITERS; i++) finish_waiter(stall, i);
