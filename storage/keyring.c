@@ -126,7 +126,8 @@ static void encode(const struct keyring *keyring, const uint8_t new_row[ROW_SIZE
     buf_u64(out, hash64(out->data, out->size));
 }
 
-enum err keyring_rotate(struct keyring *keyring, struct disk *disk, const struct master_key *master)
+static enum err write_file(struct keyring *keyring, struct disk *disk,
+                           const struct master_key *master)
 {
     uint8_t row[ROW_SIZE];
     struct buf bytes = {0};
@@ -143,6 +144,32 @@ enum err keyring_rotate(struct keyring *keyring, struct disk *disk, const struct
     explicit_bzero(row, sizeof row);
     buf_close(&bytes);
     return err;
+}
+
+enum keyring_problem keyring_check_rotation(const struct keyring *keyring,
+                                            const struct master_keys *masters)
+{
+    CHECK(masters->count > 0);
+    const struct master_key *first = &masters->list[0];
+    if (keyring_count(keyring) == 0 || first->id == keyring->master_id) return KEYRING_NO_PROBLEM;
+
+    if (master_key_find(masters, keyring->master_id) == NULL) return KEYRING_KEY_MISSING;
+    return master_key_is_weak(first) ? KEYRING_KEY_WEAK : KEYRING_NO_PROBLEM;
+}
+
+enum err keyring_rotate(struct keyring *keyring, struct disk *disk,
+                        const struct master_keys *masters)
+{
+    if (keyring_check_rotation(keyring, masters) != KEYRING_NO_PROBLEM) return ERR_INVALID;
+    return write_file(keyring, disk, &masters->list[0]);
+}
+
+enum err keyring_rewrite(struct keyring *keyring, struct disk *disk,
+                         const struct master_keys *masters)
+{
+    CHECK(keyring_count(keyring) > 0);
+    const struct master_key *current = master_key_find(masters, keyring->master_id);
+    return current != NULL ? write_file(keyring, disk, current) : ERR_INVALID;
 }
 
 bool keyring_is_intact(const struct keyring *keyring, struct disk *disk)
@@ -197,12 +224,15 @@ static enum err read_either_copy(struct disk *disk, const char *name, struct buf
 
 static enum err unwrap(struct keyring *keyring, struct buf *copy, const struct master_key *master)
 {
+    const bool is_import = keyring_count(keyring) > 0;
     const uint64_t hash = pad_and_repeat(copy);
     const bool is_valid = run_gcm(copy->data, master, CIPHER_DECRYPT);
     for (uint64_t at = 0; is_valid && at < get_u32(copy->data + 12); at += ROW_SIZE)
         add_key(keyring, copy->data + KEYS_OFFSET + at);
     explicit_bzero(copy->data, copy->size);
     if (!is_valid) return ERR_CORRUPT;
+    if (is_import) return OK;
+
     keyring->master_id = master->id;
     keyring->file_hash = hash;
     return OK;
@@ -230,11 +260,10 @@ enum err keyring_load(struct keyring *keyring, struct disk *disk, const char *na
     struct buf copy = {0};
     enum err err = read_either_copy(disk, name, &copy);
     const uint64_t id = err == OK ? get_u64(copy.data + 16) : 0;
-    uint32_t at = 0;
-    while (at < masters->count && masters->list[at].id != id) at++;
-    if (err == OK && at < masters->count) err = unwrap(keyring, &copy, &masters->list[at]);
+    const struct master_key *master = master_key_find(masters, id);
+    if (err == OK && master != NULL) err = unwrap(keyring, &copy, master);
     buf_close(&copy);
     if (err != OK)
         return err_say(err, message, "file %.200s: %s; %s", name, err_name(err), err_advice(err));
-    return at < masters->count ? OK : reject_keys(masters, id, message);
+    return master != NULL ? OK : reject_keys(masters, id, message);
 }

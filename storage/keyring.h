@@ -8,7 +8,10 @@
  *   ..  16 bytes: tag            ..  u64 XXH3-64 of all before
  *
  * The checksum needs no key, so corruption is never mistaken for a wrong key. A data key is durable before any file
- * uses it, and is never removed. One thread changes a keyring, and any thread may read its atomic fields and keys. */
+ * uses it, and is never removed. One thread changes a keyring, and any thread may read its atomic fields and keys.
+ *
+ * A change of the master key makes every saved copy of the previous one useless. It therefore requires a key file that
+ * lists both keys, which a file that was overwritten by mistake does not. */
 #ifndef KV_STORAGE_KEYRING_H
 #define KV_STORAGE_KEYRING_H
 
@@ -29,13 +32,22 @@ struct data_key {
     uint8_t secret[CIPHER_KEY_SIZE];
 };
 
+/* Why a keyring does not follow the key file. */
+enum keyring_problem {
+    KEYRING_NO_PROBLEM,
+    KEYRING_BAD_FILE,     /* The key file is unreadable or invalid. */
+    KEYRING_KEY_MISSING,  /* The key file does not list the keyring's master key. */
+    KEYRING_KEY_WEAK,     /* The new key is not random. */
+    KEYRING_WRITE_FAILED, /* KEYRING_FILE cannot be written. */
+};
+
 /* All zeros is an empty keyring. */
 struct keyring {
-    uint64_t file_hash;              /* Of the file, when it is intact. */
-    struct data_key *_Atomic newest; /* Encrypts new files. */
-    _Atomic uint64_t master_id;      /* Of the key that opens the file. */
-    _Atomic bool is_update_failing;  /* The host cannot read the key file, or cannot apply it. */
-    struct prng *prng;               /* The simulator's. NULL: OpenSSL's random generator. */
+    uint64_t file_hash;                   /* Of the file, when it is intact. */
+    struct data_key *_Atomic newest;      /* Encrypts new files. */
+    _Atomic uint64_t master_id;           /* Of the key that opens the file. */
+    _Atomic enum keyring_problem problem; /* Set by the host, for the doctor and metrics. */
+    struct prng *prng;                    /* The simulator's. NULL: OpenSSL's random generator. */
 };
 
 /* Wipes and frees the keys. */
@@ -43,15 +55,23 @@ void keyring_close(struct keyring *keyring);
 /* Adds a key that is never saved, for temporary files. */
 void keyring_add_ephemeral(struct keyring *keyring);
 
-/* Adds the keys in the file @name. Changes nothing on @disk. After an error, @message says why.
+/* Adds the keys in the file @name. Changes nothing on @disk. After an error, @message says why. Only the first file
+ * that is loaded determines the master key.
  *   ERR_INVALID  none of @masters opens it        ERR_NOT_FOUND, ERR_CORRUPT, ERR_NEWER, errors of the disk */
 enum err keyring_load(struct keyring *keyring, struct disk *disk, const char *name,
                       const struct master_keys *masters, char *message);
 /* Verifies the copy at @offset of @file, which needs no key. ERR_CORRUPT, ERR_NEWER, errors of the disk. */
 enum err keyring_inspect(struct disk *disk, disk_file file, uint64_t offset, uint64_t *master_id);
-/* Adds a data key, and writes KEYRING_FILE for @master. After an error of the disk, @keyring is unchanged. */
+/* Whether the first of @masters may become the master key. An empty @keyring accepts any key. */
+enum keyring_problem keyring_check_rotation(const struct keyring *keyring,
+                                            const struct master_keys *masters);
+/* Adds a data key, and writes KEYRING_FILE for the first of @masters. After an error, @keyring is unchanged.
+ *   ERR_INVALID  keyring_check_rotation() objects        ERR_TOO_BIG, errors of the disk */
 enum err keyring_rotate(struct keyring *keyring, struct disk *disk,
-                        const struct master_key *master);
+                        const struct master_keys *masters);
+/* The same, but keeps the master key. ERR_INVALID: @masters does not list it. */
+enum err keyring_rewrite(struct keyring *keyring, struct disk *disk,
+                         const struct master_keys *masters);
 /* False if KEYRING_FILE is missing, unreadable, or not two copies of what was last loaded or written. */
 bool keyring_is_intact(const struct keyring *keyring, struct disk *disk);
 

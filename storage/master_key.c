@@ -10,6 +10,9 @@
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 
+/* The 31 differences between adjacent bytes of a random key take fewer values with a probability below 2^-78. */
+#define DISTINCT_DIFFERENCES_MIN 12u
+
 static bool parse_key(struct slice text, struct master_key *key)
 {
     uint8_t digits[2 * MASTER_KEY_SIZE];
@@ -73,6 +76,28 @@ enum err master_key_unreadable(const char *path, const char *reason, char *messa
                        "encryption-key-file takes the name of a file, not the key itself");
     return err_say(ERR_INVALID, message, "encryption-key-file: cannot read %.300s: %s", path,
                    reason);
+}
+
+const struct master_key *master_key_find(const struct master_keys *keys, uint64_t id)
+{
+    for (uint32_t i = 0; i < keys->count; i++) {
+        if (keys->list[i].id == id) return &keys->list[i];
+    }
+    return NULL;
+}
+
+bool master_key_is_weak(const struct master_key *key)
+{
+    bool is_seen[UINT8_MAX + 1] = {0};
+    uint32_t distinct_count = 0;
+    for (uint32_t i = 1; i < MASTER_KEY_SIZE; i++) {
+        const uint8_t difference = (uint8_t)(key->secret[i] - key->secret[i - 1]);
+        distinct_count += !is_seen[difference];
+        is_seen[difference] = true;
+    }
+
+    explicit_bzero(is_seen, sizeof is_seen);
+    return distinct_count < DISTINCT_DIFFERENCES_MIN;
 }
 
 const char *master_key_id_text(uint64_t id, char text[MASTER_KEY_ID_SIZE])

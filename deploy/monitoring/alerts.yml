@@ -466,7 +466,7 @@ groups:
           description: A node of {{ $labels.flashkv_cluster }} still depends on its previous master key.
           action: >-
             Keep the previous key, and do not restart the node: it may fail to start. `kvctl doctor` shows the node, and
-            its log has the error. Fix the file, and the node reloads it.
+            its log has the error. Fix the file, which must list that key, and the node reloads it.
 
       # The backup alerts use the lowest value, because a lagging node has not applied the latest report.
       - alert: FlashKVArchiveStale

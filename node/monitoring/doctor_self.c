@@ -308,12 +308,24 @@ static void check_encryption(struct core *core)
 {
     const struct keyring *keyring = core->disk->keyring;
     char id[MASTER_KEY_ID_SIZE];
-    if (keyring == NULL || !keyring->is_update_failing) return;
-    doctor_observe(
-        core, DOCTOR_KEY_UPDATE, FINDING_WARNING, NULL, 0,
-        "Read the event key_update_failed in its log, and fix the cause before you restart it.",
-        "The encryption key file cannot be read or applied. The node needs the key %s to start.",
-        master_key_id_text(keyring->master_id, id));
+    const enum keyring_problem problem = keyring != NULL ? keyring->problem : KEYRING_NO_PROBLEM;
+    if (problem == KEYRING_NO_PROBLEM) return;
+
+    const char *what = "cannot be read or applied";
+    const char *advice =
+        "Read the event key_update_failed in its log, and fix the cause before you restart it.";
+    if (problem == KEYRING_KEY_MISSING) {
+        what = "no longer lists the current key";
+        advice = "Do not restart the node. Add that key to the file: as the first line to keep it, "
+                 "or as the second to rotate. If it is lost, save a backup now: see "
+                 "docs/operating/encryption.md.";
+    } else if (problem == KEYRING_KEY_WEAK) {
+        what = "begins with a key that is not random";
+        advice = "Replace that line with the output of `openssl rand -hex 32`, or delete it.";
+    }
+    doctor_observe(core, DOCTOR_KEY_UPDATE, FINDING_WARNING, NULL, 0, advice,
+                   "The encryption key file %s. The node needs the key %s to start.", what,
+                   master_key_id_text(keyring->master_id, id));
 }
 
 static void check_listeners(struct core *core)

@@ -4,13 +4,13 @@
 import contextlib
 import hashlib
 import itertools
+import json
 import os
 import pathlib
 import secrets
 import shutil
 import signal
 import subprocess
-import unittest
 
 import archiving
 import data
@@ -25,7 +25,6 @@ from sharding import ShardedCluster
 
 OPTION = "encryption-key-file"
 HEADER_SIZE = 8192
-RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
 NAME, VALUE = b"confidentialname", b"confidentialvalue"
 PASSWORD_HASH = hashlib.sha256(b"a password").hexdigest()
 SECRETS = {NAME: "name", VALUE: "value", PASSWORD_HASH.encode(): "hash", bytes.fromhex(PASSWORD_HASH): "hash"}
@@ -33,6 +32,16 @@ SECRETS = {NAME: "name", VALUE: "value", PASSWORD_HASH.encode(): "hash", bytes.f
 
 def key_id(key):
     return hashlib.sha256(key.encode()).hexdigest()[:16]
+
+
+def record(before, key, outcome):
+    return key_id(before), key and key_id(key), outcome
+
+
+def audited(text):
+    """The audit records of rotations in a log, as record() returns them."""
+    rows = (json.loads(line) for line in text.splitlines() if '"event":"key_rotation"' in line)
+    return [(row["key_id_before"], row.get("key_id"), row["outcome"]) for row in rows]
 
 
 def read(path):
@@ -99,6 +108,13 @@ class Case(test_doctor.Case):
         self.assertEqual(code, node.start(options).wait_exit(), node.log_tail())
         self.assertIn(text, node.log()[logged:])
         self.assertEqual(set(), {path.name for path, _ in before.items() ^ contents(node.data).items()})
+
+    def put_keys(self, *keys, encoding="ascii"):
+        """Switches a symbolic link, as Kubernetes does to update a Secret."""
+        target, link = self.folder / secrets.token_hex(8), self.folder / "link"
+        target.write_text("".join(key + "\n" for key in keys), encoding)
+        link.symlink_to(target)
+        link.replace(self.key_file)
 
     def wait_key(self, nodes, key):
         wait_until("the key is in use", lambda: all(node.status()["encryption_key_id"] == key_id(key) for node in nodes))
@@ -199,15 +215,6 @@ class Startup(Case):
         data.verify(node.start({"name": None}).wait_serving(), "k", 200, 2000)
         self.assertNotIn(self.key[1:], node.log().lower())
 
-    def test_release_0_4_refuses_the_directory(self):
-        if not os.path.exists(RELEASE_0_4):
-            raise unittest.SkipTest("release 0.4 is not built")
-        node = self.stopped_node()
-        node.bin = RELEASE_0_4
-        for path in pathlib.Path(node.data).rglob("*.tmp"):  # It deletes these incomplete files before it reads any.
-            path.unlink()
-        self.refuses(node, "nothing was changed", EXIT_DATA, {OPTION: None})
-
     def test_f07_a_corrupt_keyring_is_repaired_or_named(self):
         node = self.stopped_node()
         keyring = pathlib.Path(node.data, "keyring")
@@ -251,7 +258,7 @@ class Rotation(Case):
         second, third = secrets.token_hex(32), secrets.token_hex(32)
         with Load(cluster.nodes, value_size=2000, clients=3) as load:
             load.wait_ok(100)
-            self.key_file.write_text(second)
+            self.key_file.write_text(f"{second}\n{self.key}")
             for node in cluster.nodes[1:]:  # The first one gets no signal.
                 node.process.send_signal(signal.SIGHUP)
             self.wait_key(cluster.nodes, second)
@@ -276,17 +283,20 @@ class Rotation(Case):
 
     def test_a_node_rotates_while_it_waits_to_join(self):
         cluster, key = self.cluster(), secrets.token_hex(32)
-        new = cluster.joiner("node2").start()
+        new = cluster.joiner("node2").start({"audit": "log"})
         wait_until("the node waits", lambda: "waiting to join" in new.log())
-        self.key_file.write_text(key)
-        wait_until("the node rotates", lambda: key_id(key) in new.log())
+        self.put_keys(key)
+        wait_until("the node rejects the key", lambda: "no longer lists the current key" in new.log())
+        self.put_keys(key, self.key)
+        wait_until("the node rotates", lambda: "the master key is now" in new.log())
+        self.assertEqual([record(self.key, key, "MISSINGKEY"), record(self.key, key, "ok")], audited(new.log()))
         done = cluster.kvctl("member", "add", new.name, f"{new.host}:{new.peer_port}", "--wait", timeout=PATIENCE)
         self.assertEqual(0, done.returncode, done)
         self.wait_key([new], key)
 
     def test_f11_a_rotation_waits_for_a_valid_key_and_for_space(self):
         mount = self.enterContext(harness.Mount(str(self.folder / "disk"), "tmpfs", 16 << 20))
-        cluster, new = self.cluster(data_root=[mount.path]), secrets.token_hex(32)
+        cluster, new = self.cluster(data_root=[mount.path], audit="log"), secrets.token_hex(32)
         node = cluster.nodes[0]
         self.key_file.write_text("not a key")
         node.process.send_signal(signal.SIGHUP)
@@ -297,10 +307,127 @@ class Rotation(Case):
         node.process.send_signal(signal.SIGHUP)
         wait_until("the rotation fails", lambda: "keyring: cannot be written" in node.log())
         self.wait_key([node], self.key)
+        self.assertLessEqual({record(self.key, None, "BADFILE"), record(self.key, new, "IOERR")}, set(audited(node.log())))
         self.assertEqual(0, node.terminate())
         data.verify(node.start().wait_serving(), "k", 10, 2000)
         mount.burst()
         self.wait_key([node], new)
+
+
+class OverwrittenKeyFile(Case):
+    def setUp(self):
+        super().setUp()
+        self.wrong = secrets.token_hex(32)
+
+    def wait_failing(self, nodes, value):
+        wait_until(f"the metric is {value}", lambda: all(
+            b"\nflashkv_encryption_key_update_failing %d" % value in node.http("/metrics")[1] for node in nodes))
+
+    def test_the_saved_key_opens_every_node_and_the_shards_that_were_added_meanwhile(self):
+        cluster = self.cluster(3, ShardedCluster, shards=1, audit="log")
+        signaled, stopped, killed = cluster.nodes
+        data.fill(signaled, "k", 100, 2000)
+        self.put_keys(self.wrong)
+        signaled.process.send_signal(signal.SIGHUP)
+        self.wait_failing(cluster.nodes, 1)
+        self.assertRegex(self.finds(cluster, "key_update_failing", killed)["what"], f"no longer lists.*{key_id(self.key)}")
+        cluster.add_shard(*cluster.nodes)
+        cluster.run("SPLIT", 0)
+
+        self.assertEqual([0, 0], [signaled.terminate(), stopped.terminate()])
+        killed.kill()
+        self.refuses(stopped, "wrong key")
+        self.put_keys(self.key)
+        for node in cluster.start().nodes:
+            self.assertEqual([record(self.key, self.wrong, "MISSINGKEY")], audited(node.log()))
+            data.verify(node, "k", 100, 2000)
+
+    def test_a_shutdown_and_a_start_follow_the_same_rule(self):
+        log, second, third = self.folder / "audit", secrets.token_hex(32), secrets.token_hex(32)
+        node = self.cluster(audit=log).nodes[0]
+        self.put_keys(self.wrong)
+        self.assertEqual(0, node.terminate())
+        self.put_keys(second + "\r", self.key.upper() + "\r", encoding="utf-16")
+        node.start().wait_serving()
+        self.put_keys(third, second)
+        self.assertEqual(0, node.terminate())
+        self.assertEqual([record(self.key, self.wrong, "MISSINGKEY"), record(self.key, second, "ok"), record(second, third, "ok")],
+                         audited(log.read_text()))
+        self.assertNotRegex((log.read_text() + node.log()).lower(), "|".join((self.key, self.wrong, second, third)))
+
+    def test_f07_a_repair_of_the_keyring_uses_only_the_current_key(self):
+        node = self.cluster().nodes[0]
+        keyring = pathlib.Path(node.data, "keyring")
+        data.fill(node, "k", 10, 2000)
+        self.put_keys(self.wrong)
+        keyring.unlink()
+        self.wait_failing([node], 1)
+        self.assertFalse(keyring.exists())
+        self.put_keys("0" * 64, self.key)
+        wait_until("the keyring is back", keyring.exists)
+        node.kill()
+        self.put_keys(self.key)
+        data.verify(node.start().wait_serving(), "k", 10, 2000)
+
+    def test_a_node_that_was_created_meanwhile_follows_to_the_saved_key(self):
+        cluster = self.cluster()
+        old = cluster.nodes[0]
+        self.put_keys(self.wrong)
+        new = cluster.joiner("node2").start()
+        kvctl("member", "add", new.name, f"{new.host}:{new.peer_port}", "--wait", cluster=cluster)
+        self.put_keys(self.key)
+        self.wait_failing([old], 0)
+        self.assertIn(key_id(self.wrong), self.finds(cluster, "key_update_failing", new)["what"])
+        self.put_keys(self.key, self.wrong)
+        self.wait_key([old, new], self.key)
+        self.wait_failing([old, new], 0)
+
+    def test_a_node_that_is_admitted_meanwhile_starts_with_the_saved_key(self):
+        cluster = self.cluster()
+        new = cluster.joiner("node2").start()
+        wait_until("the node waits", lambda: "waiting to join" in new.log())
+        self.put_keys(self.wrong)
+        kvctl("member", "add", new.name, f"{new.host}:{new.peer_port}", cluster=cluster)
+        self.assertEqual(EXIT_CONFIG, new.wait_exit(PATIENCE))
+        self.assertIn("wrong key", new.log())
+        self.put_keys(self.key)
+        new.start().wait_serving(PATIENCE)
+
+    def test_a_backup_saves_the_data_if_the_key_is_lost(self):
+        cluster, archive = self.cluster(), self.enterContext(Archive())
+        node, backup = cluster.nodes[0], self.folder / "backup"
+        data.fill(node, "k", 10, 2000)
+        self.put_keys(self.wrong)
+        self.wait_failing([node], 1)
+        kvctl("backup", "save", backup, "--recipient", KEYS[0][0], cluster=cluster)
+        node.kill()
+
+        restore = ("backup", "restore", backup, "--identity", archive.identity, "--data", node.data, "--name", node.name,
+                   "--peer", f"{node.host}:{node.peer_port}", "--" + OPTION, self.key_file)
+        before = contents(node.data)
+        self.assertNotEqual(0, cluster.kvctl(*restore).returncode)
+        self.assertTrue(before == contents(node.data))
+        shutil.rmtree(node.data)
+        kvctl(*restore)
+        data.verify(node.start().wait_serving(), "k", 10, 2000)
+
+    def test_a_weak_key_opens_its_data_but_replaces_no_key(self):
+        weak = "0" * 64
+        self.put_keys(weak)
+        cluster = self.cluster(audit="log")
+        node = cluster.nodes[0]
+        data.fill(node, "k", 10, 2000)
+        node.kill()
+        data.verify(node.start().wait_serving(), "k", 10, 2000)
+        self.put_keys(self.key, weak)
+        self.wait_key([node], self.key)
+
+        self.assertEqual(0, node.terminate())
+        self.put_keys(weak, self.key)
+        node.start().wait_serving()
+        self.assertIn("not random", self.finds(cluster, "key_update_failing", node)["what"])
+        self.assertEqual([record(weak, self.key, "ok"), record(self.key, weak, "WEAKKEY")], audited(node.log()))
+        self.assertEqual(2, node.log().count("can be guessed"))
 
 
 class Conversion(Case):
@@ -407,7 +534,9 @@ class Tools(Case):
         before = contents(first.data)
         self.assertIn("confirmation does not match", recover("--" + OPTION, self.key_file, answer="no\n"))
         self.assertEqual(set(), {path for path, _ in before.items() ^ contents(first.data).items()})
+        self.put_keys(secrets.token_hex(32), self.key)  # Only a node rotates, because it has the audit log.
         self.assertEqual("", recover("--" + OPTION, self.key_file))
+        self.put_keys(self.key)
         data.verify(first.start().wait_serving(PATIENCE), "k", 200, 2000)
 
 

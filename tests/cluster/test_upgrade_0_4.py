@@ -9,7 +9,9 @@ import socket
 import subprocess
 import unittest
 
+import data
 import harness
+import test_encryption
 import test_upgrade_0_3
 from harness import ReplyError, wait_until
 from importing import run
@@ -119,6 +121,17 @@ class Unsharded(RollingUpgrade):
             start_other(node, RELEASE_0_4)
             wait_until("the old release exits", lambda: not node.alive(), 60)
             self.assertIn("start the newer program", node.log())
+
+
+class Encrypted(test_encryption.Case):
+    def test_release_0_4_refuses_the_directory(self):
+        node = self.cluster().nodes[0]
+        data.fill(node, "k", 200, 2000)
+        node.kill()
+        node.bin = RELEASE_0_4
+        for path in pathlib.Path(node.data).rglob("*.tmp"):  # It deletes these incomplete files before it reads any.
+            path.unlink()
+        self.refuses(node, "nothing was changed", harness.EXIT_DATA, {test_encryption.OPTION: None})
 
 
 class Sharded(unittest.TestCase):

@@ -45,6 +45,23 @@ static void read_file(struct sim_disk *disk, struct slice input, bool must_match
     buf_close(&bytes);
 }
 
+/* A keyring of the file's last key rotates to its first, unless that is weak or stands alone. */
+static void check_rotation(const struct master_keys *masters)
+{
+    const struct master_keys first = {.count = 1, .list = {masters->list[0]}};
+    const struct master_keys last = {.count = 1, .list = {masters->list[masters->count - 1]}};
+    if (first.list[0].id == last.list[0].id) return;
+
+    struct sim_disk disk;
+    sim_disk_init(&disk, 1);
+    disk.keyring.prng = &disk.key_prng;
+    CHECK(keyring_rotate(&disk.keyring, &disk.disk, &last) == OK);
+    CHECK(keyring_rotate(&disk.keyring, &disk.disk, &first) == ERR_INVALID);
+    const enum err err = keyring_rotate(&disk.keyring, &disk.disk, masters);
+    CHECK(err == (master_key_is_weak(&first.list[0]) ? ERR_INVALID : OK));
+    sim_disk_close(&disk);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct slice input = slice_of(data, size);
@@ -56,7 +73,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     sim_disk_init(&disk, 1);
     disk.keyring.prng = &disk.key_prng;
-    CHECK(keyring_rotate(&disk.keyring, &disk.disk, &masters.list[0]) == OK);
+    CHECK(keyring_rotate(&disk.keyring, &disk.disk, &masters) == OK);
+    check_rotation(&masters);
     edit(&disk, KEYRING_FILE, KEYRING_CHECKED_SIZE, input);
     load_keyring(&disk, &masters, disk.keyring.newest);
     sim_disk_put(&disk, KEYRING_FILE, input);

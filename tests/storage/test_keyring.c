@@ -5,7 +5,10 @@
 
 #define OLD "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff"
 #define OLD_UPPER "00112233445566778899AABBCCDDEEFF00112233445566778899AABBCCDDEEFF"
-#define NEW "0123456789012345678901234567890123456789012345678901234567890123"
+#define NEW "eec66fbdca56a2c45408fbb196b31153c45b27c8f5a3f5a1384c1d49c3960165"
+#define OTHER "5a4bdd6b3adf10273042b098ef57b0432e87ba8a06bee02f93dff80b74e85ce4"
+#define FOUR_TIMES(text) text text text text
+#define ZEROS FOUR_TIMES("0000000000000000")
 
 static struct sim_disk sim;
 static struct keyring keyring;
@@ -70,6 +73,89 @@ TEST(keyring, a_bad_key_file_is_rejected_and_never_quoted)
     }
 }
 
+/* Checks that @key alone opens "file" after a crash, and ends the test's disk. */
+static void expect_master_key(const char *key)
+{
+    crash();
+    EXPECT_EQ(start(key), OK);
+    expect_file("file");
+    crash();
+    sim_disk_close(&sim);
+}
+
+TEST(keyring, a_rotation_needs_the_current_key_and_a_random_new_one)
+{
+    static const struct {
+        const char *file;
+        enum keyring_problem problem;
+    } cases[] = {
+        {NEW, KEYRING_KEY_MISSING},
+        {ZEROS, KEYRING_KEY_MISSING},
+        {NEW "\n" OTHER, KEYRING_KEY_MISSING},
+        {NEW "\n" NEW, KEYRING_KEY_MISSING},
+        {NEW "\n# " OLD, KEYRING_KEY_MISSING},
+        {ZEROS "\n" OLD, KEYRING_KEY_WEAK},
+        {ZEROS "\n" NEW "\n" OLD, KEYRING_KEY_WEAK},
+        {NEW "\n" OTHER "\n" OLD, KEYRING_NO_PROBLEM},
+        {NEW "\n\xef\xbb\xbf" OLD_UPPER "\r\n", KEYRING_NO_PROBLEM},
+        {"# new\r" NEW "\r\r '" OLD "' # old", KEYRING_NO_PROBLEM},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        const bool rotates = cases[i].problem == KEYRING_NO_PROBLEM;
+        sim_disk_init(&sim, i);
+        EXPECT_EQ(start(OLD), OK);
+        EXPECT_TRUE(put("file"));
+        const uint64_t change_count = sim.change_count;
+
+        EXPECT_EQ(parse(cases[i].file), OK);
+        EXPECT_EQ(keyring_check_rotation(&keyring, &masters), cases[i].problem);
+        EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters), rotates ? OK : ERR_INVALID);
+        EXPECT_EQ(sim.change_count > change_count, rotates);
+        expect_master_key(rotates ? NEW : OLD);
+    }
+}
+
+TEST(keyring, an_import_and_a_rewrite_keep_the_master_key)
+{
+    struct sim_disk other;
+    sim_disk_init(&other, 2);
+    EXPECT_EQ(parse(OTHER), OK);
+    EXPECT_EQ(keyring_rotate(&other.keyring, &other.disk, &masters), OK);
+    sim_disk_init(&sim, 1);
+    EXPECT_EQ(start(OLD), OK);
+    EXPECT_TRUE(put("file"));
+
+    EXPECT_EQ(parse(OTHER), OK);
+    EXPECT_EQ(keyring_load(&keyring, &other.disk, KEYRING_FILE, &masters, message), OK);
+    sim_disk_close(&other);
+    EXPECT_EQ(keyring_rewrite(&keyring, &sim.disk, &masters), ERR_INVALID);
+    EXPECT_EQ(parse(OTHER "\n" OLD), OK);
+    EXPECT_EQ(keyring_rewrite(&keyring, &sim.disk, &masters), OK);
+    expect_master_key(OLD);
+}
+
+TEST(keyring, placeholders_are_weak_and_random_keys_are_not)
+{
+    const char *const placeholders[] = {
+        ZEROS,
+        OLD,
+        FOUR_TIMES("ffffffffffffffff"),
+        FOUR_TIMES("deadbeefcafebabe"),
+        FOUR_TIMES("0123456789abcdef"),
+        "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
+        "1234567890123456789012345678901234567890123456789012345678901234",
+        "70617373776f7264000000000000000000000000000000000000000000000000"};
+    for (size_t i = 0; i < sizeof placeholders / sizeof placeholders[0]; i++) {
+        EXPECT_EQ(parse(placeholders[i]), OK);
+        EXPECT_TRUE(master_key_is_weak(&masters.list[0]));
+    }
+
+    for (uint32_t i = 0; i < 10000; i++) {
+        keyring_random(&keyring, masters.list[0].secret, MASTER_KEY_SIZE);
+        EXPECT_FALSE(master_key_is_weak(&masters.list[0]));
+    }
+}
+
 TEST(keyring, u7_a_power_cut_during_the_first_start_or_a_rotation_loses_nothing)
 {
     for (uint64_t seed = 0; seed < 200; seed++) {
@@ -77,8 +163,8 @@ TEST(keyring, u7_a_power_cut_during_the_first_start_or_a_rotation_loses_nothing)
         sim_disk_stop_after(&sim, 1 + seed % 5);
         EXPECT_EQ(start(OLD), OK);
         const bool has_first = put("first");
-        EXPECT_EQ(parse(NEW), OK);
-        EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters.list[0]), OK);
+        EXPECT_EQ(parse(NEW "\n" OLD), OK);
+        EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters), OK);
         const bool is_rotated = !sim_disk_stopped(&sim);
         const bool has_second = put("second");
         crash();
@@ -116,9 +202,9 @@ TEST(keyring, f11_a_data_key_that_was_not_saved_is_not_used)
     sim_disk_init(&sim, 1);
     EXPECT_EQ(start(OLD), OK);
     for (uint32_t i = 0; i < 70; i++) /* More than one block of keys. */
-        EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters.list[0]), OK);
+        EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters), OK);
     sim.capacity = 0;
-    EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters.list[0]), ERR_NOSPACE);
+    EXPECT_EQ(keyring_rotate(&keyring, &sim.disk, &masters), ERR_NOSPACE);
     sim.capacity = UINT64_MAX;
     EXPECT_TRUE(put("file"));
     crash();

@@ -138,7 +138,7 @@ static void collect_encryption(const struct keyring *keyring, struct metrics_nod
     node->is_encrypted = true;
     node->encryption_key_id = master_key_id_text(keyring->master_id, node->key_id_text);
     node->data_key_count = keyring_count(keyring);
-    node->is_key_update_failing = keyring->is_update_failing;
+    node->is_key_update_failing = keyring->problem != KEYRING_NO_PROBLEM;
 }
 
 static void collect_backups(const struct core *core, struct metrics_node *node)

@@ -22,7 +22,7 @@ static enum err check_empty(struct disk *disk, const char *folder)
 }
 
 static enum err create_keyring(struct disk *disk, struct keyring *keyring,
-                               const struct master_key *master, char *message)
+                               const struct master_keys *masters, char *message)
 {
     enum err err = check_empty(disk, "");
     if (err == OK) err = check_empty(disk, RESTORE_FOLDER);
@@ -31,7 +31,7 @@ static enum err create_keyring(struct disk *disk, struct keyring *keyring,
                        "encryption-key-file is set, but the data directory is not encrypted, and "
                        "only an empty one can be; nothing was changed: remove the option, or "
                        "convert the node as " GUIDE " describes");
-    if (err == OK) err = keyring_rotate(keyring, disk, master);
+    if (err == OK) err = keyring_rotate(keyring, disk, masters);
     if (err == OK) return OK;
     return err_say(err, message, "file " KEYRING_FILE ": cannot be written: %s", err_name(err));
 }
@@ -76,7 +76,7 @@ enum err encryption_open(struct disk *disk, struct keyring *keyring,
         message[0] = 0;
         err = check_unencrypted(disk, message);
         if (err != OK || masters->count == 0) return err;
-        err = create_keyring(disk, keyring, &masters->list[0], message);
+        err = create_keyring(disk, keyring, masters, message);
     }
     if (err == OK) err = wrap(disk, keyring, message);
     if (err != OK) keyring_close(keyring);

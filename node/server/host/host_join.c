@@ -15,7 +15,7 @@ static enum err join(struct host_disk *host_disk, const struct config *config, u
 {
     struct disk *disk = &host_disk->disk;
     struct host_keys keys;
-    host_keys_init(&keys, config->encryption_key_file, disk, &host_disk->keyring);
+    host_keys_init(&keys, config, disk, &host_disk->keyring);
     uint64_t directory_id = 0;
     struct buf admission = {0};
     enum err err = admission_begin(disk, random, &directory_id);

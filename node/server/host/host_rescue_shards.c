@@ -29,7 +29,7 @@ static enum err load_keys(struct host_rescue_shards *shards, uint8_t id, char *m
     return err;
 }
 
-/* Moves those keys into the node's keyring file. */
+/* Moves those keys into the node's keyring file. A rotation is left to the node, which audits it. */
 static enum err save_keys(struct host_rescue_shards *shards, uint8_t id, char *message)
 {
     CHECK(shards->replicas[0] != NULL);
@@ -39,9 +39,12 @@ static enum err save_keys(struct host_rescue_shards *shards, uint8_t id, char *m
     (void)snprintf(name, sizeof name, REPLICA_KEYRING, id);
     enum err err = host_keys_read(shards->key_file, &masters, message);
     if (err == OK) {
-        err = keyring_rotate(&node->keyring, &node->disk, &masters.list[0]);
+        err = keyring_rewrite(&node->keyring, &node->disk, &masters);
         if (err == OK) err = node->disk.remove(node->disk.context, name);
-        if (err != OK) (void)err_say(err, message, "cannot import %s: %s", name, err_name(err));
+        if (err != OK)
+            (void)err_say(err, message, "cannot import %s: %s", name,
+                          err == ERR_INVALID ? "put the node's key back into encryption-key-file"
+                                             : err_name(err));
     }
     master_key_wipe(&masters);
     return err;
