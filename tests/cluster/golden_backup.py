@@ -4,7 +4,8 @@
     python3 tests/cluster/golden_backup.py BIN tests/cluster/golden/backup-VERSION.tar.gz
 
 The archive holds `plain`, a backup with golden.content() after a compaction; `flushed`, a backup after a FLUSHALL and
-more writes; and `revision`, the revision of `plain`."""
+more writes; and `revision`, the revision of `plain`. Since 0.4, it also holds `sharded`, an encrypted backup of split
+databases with the content of release_data.py."""
 
 import json
 import os
@@ -13,6 +14,17 @@ from pathlib import Path
 
 import golden
 import harness
+import release_data
+from archiving import KEYS
+from sharding import PATIENT, ShardedCluster
+
+
+def save_sharded(path, release):
+    with ShardedCluster(1, shards=2, split=[0, release_data.DATABASE], zone="golden",
+                        **golden.OPTIONS | {"max_value": "64mb", "park": PATIENT["park"]}) as cluster:
+        cluster.run("GROUP", 0, 1, "list:")
+        release_data.fill(cluster.nodes[0], release)
+        cluster.kvctl("backup", "save", path, "--recipient", KEYS[0][0]).check_returncode()
 
 
 def main():
@@ -30,6 +42,7 @@ def main():
         for number in range(150):
             node.call("SET", "later", number)
         cluster.kvctl("backup", "save", folder / "flushed").check_returncode()
+        save_sharded(folder / "sharded", Path(sys.argv[2]).name.removeprefix("backup-").removesuffix(".tar.gz"))
         golden.pack(folder, sys.argv[2])
 
 

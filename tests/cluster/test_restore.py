@@ -15,7 +15,9 @@ from pathlib import Path
 import data
 import golden
 import harness
+import release_data
 import typed
+from archiving import Archive
 from harness import SMALL, Cluster, wait_until
 from test_golden import FOLDER, unpack
 from test_import_verify import Proxy
@@ -250,16 +252,27 @@ class Restore(unittest.TestCase):
             self.assertEqual(found, golden.content())
 
     def test_backups_of_all_releases(self):
-        for release in ("0.1", "0.2", "0.3"):
+        releases = re.findall(r"(?m)^## (\d+\.\d+)\.0\n\nReleased", Path(harness.TOP, "CHANGELOG.md").read_text("utf-8"))
+        self.assertLessEqual({"0.1", "0.2", "0.3", *release_data.ROWS}, set(releases))
+        for release in releases:
             folder = self.folder / release
             unpack(os.path.join(FOLDER, f"backup-{release}.tar.gz"), folder)
             self.path = folder / "plain"
             self.expect_golden_content()
             self.path, point = folder / "flushed", (folder / "revision").read_text()
-            if release == "0.3":
+            if release not in ("0.1", "0.2"):
                 self.expect_golden_content("--rev", point)
             else:
                 self.assertIn("it covers revision", self.rejected("--rev", point))
+
+    def test_sharded_backups_with_the_formats_of_each_release(self):
+        identity = self.enterContext(Archive()).identity
+        for release in release_data.ROWS:
+            unpack(os.path.join(FOLDER, f"backup-{release}.tar.gz"), self.folder / release)
+            self.path = self.folder / release / "sharded"
+            with self.subTest(release), self.restored("--identity", identity) as node:
+                wait_until("all shards and indexes are loaded", lambda node=node: node.http("/readyz")[0] == 200, 60)
+                release_data.verify(node, release)
 
 
 if __name__ == "__main__":
