@@ -231,6 +231,44 @@ class Release04(EveryRelease):
             wait_until("status counts the shards", lambda: re.search("node1 +leads 2/2", self.shell("kvctl status")), 60)
 
 
+class Release05(Release04):
+    commit = "4ae1a8b5"
+
+    def test_undoing_a_commit(self):
+        self.client.call("DEL", *ORDERS)
+        self.examples["917504"] = re.search(r"commit=(\S+)", self.shell("kvctl history order:17"))[1]
+        self.shell(self.command(UNDO, "kvctl undo commit") + " --yes")
+        self.assert_intact()
+
+    def test_getting_the_old_and_the_new_jobs_of_a_queue(self):
+        self.client.call("RPUSH", "jobs", "old")
+        self.flush()
+        self.client.call("RPUSH", "jobs", "new")
+        self.shell(self.command(UNDO, "kvctl undo flush --overwrite") + " --yes")
+        self.client.call(*self.command(UNDO, "redis-cli LMOVE").split()[1:])
+        self.assertEqual([b"old", b"new"], self.client.call("LRANGE", "jobs", 0, -1))
+        self.assert_intact()
+
+    def test_encrypting_and_rotating_the_key(self):
+        def wait_for_the_first_key():
+            wanted = self.shell("head -1 master.key | tr -d '\\n' | sha256sum | cut -c1-16")
+            wait_until("the key is in use", lambda: f"encryption_key_id:{wanted}" in node.call("INFO", "persistence").decode(), 60)
+
+        page, node = "operating/encryption.md", self.spare_node()
+        self.examples["/etc/flashkv/"] = ""
+        self.follow(page, "(umask 077")
+        node.options["encryption-key-file"] = self.variables["KVCTL_ENCRYPTION_KEY_FILE"] = str(self.folder / "master.key")
+        self.follow("operating/backup.md", "kvctl backup save /", "kvctl backup restore /")
+        node.start()
+        wait_for_the_first_key()
+
+        self.follow(page, "cp -p master.key", "(openssl rand", "sync master.new")
+        wait_for_the_first_key()
+        self.shell("sed -i 2d master.key")
+        node.kill()
+        self.assert_intact(node.start())
+
+
 class Whole03(Release03):
     def test_sharding(self):
         self.follow("operating/sharding.md", "kvctl shard add", "kvctl shard add", "kvctl database split 0 --shards 1,2 --dry-run")
@@ -258,7 +296,30 @@ class Sharded04(Release04):
         self.assert_intact()
 
 
-del EveryRelease, Release03, Release04  # Only their subclasses run.
+class Whole05(Release05):
+    def test_importing_a_dump_in_redis_server_mode(self):
+        page, node = "using/development.md", self.spare_node()
+        self.shell("kvctl export dump.rdb")
+        program = self.folder / "redis-server"
+        program.symlink_to(os.path.join(harness.BIN, "kvnode"))
+
+        # In the foreground, so that the test can always stop it.
+        flags = self.command(page, "redis-server --ignore").removesuffix(" --daemonize yes").split()[1:]
+        server = harness.spawn([program, *flags, "--dir", self.folder, "--bind", node.host, "--port", str(node.client_port)],
+                               self.folder / "redis.log", harness.clean_environment())
+        self.addCleanup(server.wait)
+        self.addCleanup(server.kill)
+        wait_until("the server is ready", lambda: node.call("DBSIZE") == 0, 60)
+        self.variables["KVCTL_NODES"] = f"{node.host}:{node.client_port}"
+        self.follow(page, "kvctl import dump.rdb")
+        self.assertEqual([b"good"] * len(ORDERS), node.call("MGET", *ORDERS, timeout=60))
+
+
+class Sharded05(Release05, Sharded04):
+    pass
+
+
+del EveryRelease, Release03, Release04, Release05  # Only their subclasses run.
 
 if __name__ == "__main__":
     harness.main()

@@ -80,8 +80,9 @@ NICE = "deploy-(package|projects|tarball)"
 RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4",
             "archive": "release-0.2 release-0.3", "archive_s3": "release-0.3", "shard_backup": "release-0.2",
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
-            "plans": "release-0.4", "import_search": "release-0.4", "encryption": "release-0.4",
-            "stream_retries": "release-0.4"}
+            "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",
+            "stream_retries": "release-0.4", "upgrade_0_5": "release-0.5", "upgrade_expiry": "release-0.5",
+            "abandon_0_5": "release-0.5"}
 
 # The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
 # tests with real processes, and shards have their own threads only there.

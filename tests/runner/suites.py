@@ -32,7 +32,7 @@ GATE = [
     "unit-scenarios", "unit-asan-fuzz", "instructions", "command-growth",
     *(f"sim-{name}" for name in catalog.SEEDS), "sim-recorded", "sim-mixed-asan", "mutants-gate",
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
-    *cluster("upgrade_0_4 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
+    *cluster("upgrade_0_5 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
     *cluster("scripts users lease first_use undo_conflicts bitmaps string_history stored_results search_aggregate"),
     *cluster("encryption redis_server one_server authorization tls tls_peers released_procedures snapshot_reads"),
     *cluster("validated_reads"),

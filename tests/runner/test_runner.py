@@ -173,6 +173,11 @@ class Suites(unittest.TestCase):
         listed = Path(".github/workflows/extended.yml").read_text(encoding="utf-8").partition("part:")[2].partition("]")[0]
         self.assertEqual(list(catalog.PARTS), re.findall(r"[\w.-]+", listed))
 
+    def test_the_gate_upgrades_from_the_latest_release_and_builds_no_other(self) -> None:
+        major, minor = re.findall(r"(?m)^## (\d+)\.(\d+)\.0$", Path("CHANGELOG.md").read_text(encoding="utf-8"))[1]
+        self.assertEqual({f"cluster-upgrade_{major}_{minor}", f"build-release-{major}.{minor}"},
+                         {name for name in names(suites.fixed("gate")) if name.startswith(("cluster-upgrade_0", "build-release-"))})
+
     def test_an_estimate_above_the_limit_only_warns(self) -> None:
         for words in (["--gate"], ["cluster"]):
             for estimate in (1, 100):

@@ -1,0 +1,127 @@
+#!/usr/bin/env python3
+"""Nodes of release 0.5 run in one cluster with today's, and a cluster can return to 0.5 even after its last upgrade."""
+
+import itertools
+import os
+import pathlib
+import secrets
+import shutil
+
+import data
+import harness
+import release_data
+import test_encryption
+import test_upgrade_0_3
+from harness import wait_until
+from history import Load
+from sharding import PATIENT, ShardedCluster
+from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, kvctl, replace
+
+RELEASE_0_5 = os.path.join(harness.TOP, "build/release-0.5/bin")
+
+
+def setUpModule():
+    build_release("release-0.5")
+
+
+class Unsharded(RollingUpgrade):
+    def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
+        self.upgrade_in_use(RELEASE_0_5)
+
+
+class Sharded(RollingUpgrade):
+    lead = test_upgrade_0_3.Sharded.lead
+    expect_transactions = test_upgrade_0_3.Sharded.expect_transactions
+
+    def start(self, split, *programs):
+        self.cluster = self.enterContext(ShardedCluster(3, shards=2, split=split, start=False, **PATIENT))
+        for node, program in zip(self.cluster.nodes, programs):
+            node.bin = program
+        self.sequences = itertools.count(1)
+        return self.cluster.start().nodes
+
+    def test_transactions_cross_both_releases_during_an_upgrade_and_a_complete_rollback(self):
+        first, second, last = nodes = self.start([0], *[RELEASE_0_5] * 3)
+        with Load(nodes, clients=3, pause=0.01) as load:
+            for program in TODAY, RELEASE_0_5:
+                replace(first, program)
+                for leaders in (first, last), (last, first):
+                    self.lead(*leaders)
+                    self.expect_transactions()
+                    load.wait_ok(50)
+                for node in second, last:
+                    replace(node, program)
+                self.expect_transactions()
+            load.check(nodes)
+
+    def test_every_format_migrates_between_the_releases(self):
+        old, new, _ = nodes = self.start([], RELEASE_0_5, TODAY, TODAY)
+        self.lead(old, new)
+        wait_until("the leader knows that all members support chunks",
+                   lambda: old.call("SETBIT", "probe", release_data.FAR_BIT, 1) in (0, 1), 60)
+        old.call("DEL", "probe")
+        release_data.fill(new, "0.5")
+        for shard in 1, 0:
+            for database in 0, 1, release_data.DATABASE:
+                self.cluster.run("MOVE", database, shard)
+            for node in old, new:
+                release_data.verify(node, "0.5")
+        for program in RELEASE_0_5, TODAY:
+            kvctl(program, "--timeout", "60s", "--nodes", addresses(nodes), "check")
+
+    def test_the_releases_agree_on_expiry_whoever_leads(self):
+        old, new, _ = nodes = self.start([0], RELEASE_0_5, TODAY, TODAY)
+        for number, (writer, successor) in enumerate(((old, new), (new, old))):
+            short, long, lock = (f"{name}:{number}" for name in ("short", "long", "lock"))
+            self.lead(writer, writer)
+            for command in ("SET", long, 1, "EX", 86400), ("KV.LOCK", lock, 86_400_000, "me"), ("SET", short, 1, "PX", 500):
+                writer.call(*command, timeout=60)
+            self.lead(successor, successor)
+            for node in nodes:
+                wait_until("the key expires", lambda node=node, short=short: node.call("GET", short) is None, 60)
+                for key in long, lock:
+                    self.assertAlmostEqual(86400, node.call("TTL", key, timeout=60), delta=900)
+
+
+class Files(test_encryption.Case):
+    def test_0_5_opens_what_today_has_compacted_rotated_and_backed_up(self):
+        cluster, key = self.cluster(start=False, max_value="64mb", retention="256kb", **PATIENT), secrets.token_hex(32)
+        node, backup = cluster.nodes[0], self.folder / "backup"
+        node.bin = RELEASE_0_5
+        release_data.fill(node.start().wait_serving(), "0.5")
+        replace(node, TODAY)
+        self.put_keys(key, self.key)
+        self.wait_key([node], key)
+        self.put_keys(key)
+
+        first, appended = min(pathlib.Path(node.data).rglob("*.log")), []
+        with node.client(60) as client:
+            def is_compacted():
+                for _ in range(50):
+                    appended.append(data.value("log", len(appended), 300))
+                    client.call("APPEND", "log", appended[-1])
+                    client.call("SET", "garbage", appended[-1] * 20)
+                client.call("KV.COMPACT")
+                return not first.exists()
+            client.call("SELECT", 3)
+            wait_until("the first segment is compacted", is_compacted, 60, 0.3)
+        kvctl(TODAY, "--nodes", addresses([node]), "backup", "save", backup, "--plaintext")
+
+        def verify():
+            release_data.verify(node, "0.5")
+            with node.client(60) as client:
+                self.assertTrue(["OK", b"".join(appended)] == client.pipeline([("SELECT", 3), ("GET", "log")]))
+        verify()
+        replace(node, RELEASE_0_5)
+        verify()
+
+        node.kill()
+        shutil.rmtree(node.data)
+        kvctl(RELEASE_0_5, "backup", "restore", backup, "--data", node.data, "--name", node.name,
+              "--peer", f"{node.host}:{node.peer_port}", "--encryption-key-file", self.key_file)
+        node.start().wait_serving()
+        verify()
+
+
+if __name__ == "__main__":
+    harness.main()
