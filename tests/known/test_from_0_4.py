@@ -5,6 +5,7 @@ import os
 import random
 import struct
 import subprocess
+import time
 
 from known import PATIENCE, Case, ask, expected_failure, happens, harness
 
@@ -47,6 +48,25 @@ class Rollback(Upgrade):
             node.call("SETBIT", "seen", offset, 1)
         with expected_failure("newer"):
             self.assertIsNone(self.rollback_error(node))
+
+
+class StoppedMember(Case):
+    def test_a_new_format_waits_for_a_member_that_was_rolled_back(self):
+        cluster = self.cluster(3)
+        cluster.wait_connected()
+        cluster.leader().call("SET", "key", 1)
+        time.sleep(3)  # The leader records what the members support.
+        for node in cluster.nodes:
+            node.kill()
+            node.bin = OLD
+        for node in cluster.start().nodes:
+            node.kill()
+            node.bin = None
+
+        upgraded = [node.start() for node in cluster.nodes[:2]]
+        client = self.connect(upgraded[0].wait_serving())
+        with expected_failure("'OK' == 'OK'"):
+            self.assertNotEqual(ask(client, "CONFIG", "SET", "hnsw", "approximate"), "OK")
 
 
 class OldKvctl(Upgrade):
