@@ -56,7 +56,7 @@ def changed_paths(since: str | None) -> list[Path]:
 
 
 def static_checks(paths: list[Path], known: dict[str, Step]) -> list[Step]:
-    steps = [known["tidy"], known["sim-quotes"],
+    steps = [known["tidy"], known["sim-quotes"], known["known-page"],
              step(Kind.FIRST, "quick-pages", 900, "dev", STEPS, "check_generated_pages", "build/dev")]
     if c_files := [str(path) for path in paths if path.suffix in (".c", ".h")]:
         steps.append(step(Kind.FIRST, "quick-format", 900, "", "clang-format", "--dry-run", "-Werror", *c_files))

@@ -32,6 +32,7 @@ PARTS = {
     "cluster.operations": "real processes: undo, resizing, standby and health while an application writes",
     "cluster.upgrades": "real processes: clusters and files of earlier releases",
     "cluster.features": "real processes: all other programs of tests/cluster/",
+    "known-issues": "each defect of docs/reference/known-issues.md still has its symptom",
     "power": "power loss under the store and real nodes, on ext4 and xfs",
     "soak": "all features under faults for 10 minutes: nothing is lost, and resources level off",
     "compat.redis": "replies compared with several releases of Redis",
@@ -63,13 +64,14 @@ PROGRAM_PARTS = {
     "deploy.packages": "deploy-(package|tarball|containers|helm)",
     "deploy.local": "deploy-.*",
     "client": "client-.*",
+    "known-issues": "known-.*",
     "power": "power-.*",
 }
 
 # Programs that are not of the kind BESIDE.
 PROGRAM_KINDS = {
     Kind.BUSY: "power-.*|tsan-.*|arm64-.*|compat-(bad_day|clients|job_queues|like_redis|redis_py|split_applications)"
-               "|deploy-(containers|helm|monitoring|package|projects|tarball)"
+               "|deploy-(containers|helm|monitoring|package|projects|tarball)|known-(capacity|waits)"
                "|cluster-(catchup|compaction|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
     Kind.ALONE: "cluster-(turns|load)|soak",
@@ -78,6 +80,7 @@ PROGRAM_KINDS = {
 NICE = "deploy-(package|projects|tarball)"
 # The earlier releases that a program runs. tests/steps.sh has their commits.
 RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4",
+            "from_0_4": "release-0.4",
             "archive": "release-0.2 release-0.3", "archive_s3": "release-0.3", "shard_backup": "release-0.2",
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
             "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",
@@ -157,7 +160,7 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
     yield from ((part, prepare) for part in ("compat.clients", "compat.queues"))
 
     folder = f"build/{options.preset}/bin"
-    for directory in ("client", "cluster", "compat", "deploy", "power"):
+    for directory in ("client", "cluster", "compat", "deploy", "known", "power"):
         for path in sorted(Path("tests", directory).glob("test_*.py")):
             name = f"{directory}-{path.stem.removeprefix('test_')}"
             part = next(part for part, pattern in PROGRAM_PARTS.items() if re.fullmatch(pattern, name))
@@ -202,6 +205,8 @@ def checks(options: Options) -> Iterator[tuple[str, Step]]:
     yield "tidy", first("runner-self-test", sys.executable, "tests/runner/test_runner.py")
     yield "tidy", first("scripts", STEPS, "check_scripts")
     yield "tidy", first("sim-quotes", sys.executable, "tests/sim/mixed/check_quotes.py")
+    yield "tidy", first("known-page", sys.executable, "tests/known/check.py")
+    yield "tidy", first("known-self-test", sys.executable, "tests/known/self_test.py")
     yield "tidy", first("generated-pages", STEPS, "check_generated_pages", "build/release", builds="release")
 
     lint = (sys.executable, "tests/runner/lint.py", "build/clang")

@@ -15,7 +15,7 @@ def cluster(names: str) -> list[str]:
 
 
 # The gate runs these first, and nothing else if one of them fails. They need no build.
-STATIC_CHECKS = ["format", "tidy", "scripts", "sim-quotes", "lint-shell", "lint-python"]
+STATIC_CHECKS = ["format", "tidy", "scripts", "sim-quotes", "known-page", "lint-shell", "lint-python"]
 
 # What a new user runs. It needs only `deploy/deps --test-minimal` and the build that deploy/up has begun.
 DEFAULT = [
@@ -29,6 +29,7 @@ DEFAULT = [
 # seeds, downloads no application, and asserts no duration other than through harness.time_limit() or time_limit_ms().
 GATE = [
     *STATIC_CHECKS, *DEFAULT, "tidy-self-test", "runner-self-test", "lint-c", "lint-go",
+    "known-self-test", "known-replies", "known-redis_server",
     "unit-scenarios", "unit-asan-fuzz", "instructions", "command-growth",
     *(f"sim-{name}" for name in catalog.SEEDS), "sim-recorded", "sim-mixed-asan", "mutants-gate",
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
