@@ -54,6 +54,22 @@ class MessageOrder(Case):
         with expected_failure("Lists differ"):
             self.assertEqual([int(subscriber.read()[2]) for _ in range(4)], [0, 1, 2, 3])
 
+    def test_a_script_in_another_shard_does_not_overtake_a_delayed_message(self):
+        links = self.enterContext(network.Network())
+        cluster = self.sharded(3, split=[0], network=links, insecure="yes")
+        leader, near, far = cluster.nodes
+        lead(cluster, leader, leader)
+        key, publisher, subscriber = key_of(cluster, 1), self.connect(near), self.connect(far)
+        subscriber.call("SUBSCRIBE", "news")
+
+        links.drop(near, far)
+        publisher.send("PUBLISH", "news", "first")
+        publisher.send("EVAL", "redis.call('publish', 'news', 'second')", 1, key)
+        has_input(subscriber, 10)
+        links.heal()
+        with expected_failure("^b'second'"):
+            self.assertEqual(subscriber.read()[2], b"first")
+
 
 class CachedScript(Case):
     def test_a_follower_tracks_undeclared_keys(self):

@@ -489,10 +489,12 @@ static bool may_earlier_have_failed(const struct mixed_anomaly *anomaly)
            grows_full_index(&error) || grows_full_database(&error);
 }
 
+/* With shards, a script's reply waits for its messages, so nothing overtakes those. */
 static bool is_one_a_script(const struct mixed_anomaly *anomaly)
 {
-    return !anomaly->mixed->sim->options.shards &&
-           (anomaly->op->wrapper == MIXED_SCRIPT) != (anomaly->earlier->wrapper == MIXED_SCRIPT);
+    const bool is_script = anomaly->op->wrapper == MIXED_SCRIPT;
+    if (anomaly->earlier->wrapper != MIXED_SCRIPT) return is_script;
+    return !is_script && !anomaly->mixed->sim->options.shards;
 }
 
 static bool scans_shards(const struct mixed_anomaly *anomaly)
