@@ -51,6 +51,9 @@ static void end_document(struct indexer *indexer)
     struct buf *bufs[] = {&indexer->value, &indexer->draft.data, &indexer->draft.terms};
     if (indexer->current != NULL) indexer->current->is_being_changed = false;
     indexer->current = NULL;
+    /* A search may need only this document, although the slice goes on to wait for the disk. */
+    indexer->core->more |= indexer->has_waiters;
+
     fetch_end(indexer->fetch);
     indexer->fetch = NULL;
     indexer->reading = NULL;

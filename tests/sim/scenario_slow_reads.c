@@ -77,3 +77,28 @@ TEST(slow_reads, a_pinned_index_does_not_keep_the_event_loop_busy)
     EXPECT_LT(sim->counts.turns - turn_count, 200);
     scenario_end(sim);
 }
+
+/* The indexer completes the document of one index, and in the same slice begins to read for the other. */
+TEST(slow_reads, a_search_resumes_although_the_indexer_reads_for_another_index)
+{
+    struct sim *sim = begin(1);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "FT.CREATE i SCHEMA f1 TAG n NUMERIC"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(client, "FT.CREATE j SCHEMA f2 TAG n NUMERIC"), "+OK\r\n");
+    sim->net.delay_rare = 0;
+
+    /* Both orders of the indexes, and several phases of the timer that would hide a lost wakeup. */
+    for (uint32_t i = 0; i < 8; i++) {
+        sim_run_for(sim, 10 * READ_MS + 7 * i);
+        sim_session_send(client, "HSET h n %u", i);
+        EXPECT_EQ(sim_session_receive(client, SCENARIO_REPLY_MS)[0], ':');
+        const uint64_t written_at = sim->now;
+        sim_session_send(client, "FT.SEARCH %c * LIMIT 0 0", "ij"[i % 2]);
+        EXPECT_TEXT(sim_session_receive(client, SCENARIO_REPLY_MS), "*1\r\n:1\r\n");
+        /* It takes as long as one read or two. */
+        const uint64_t elapsed_ms = (sim->now - written_at) / SIM_MS;
+        EXPECT_LT(READ_MS / 2, elapsed_ms);
+        EXPECT_LT(elapsed_ms, (elapsed_ms < READ_MS * 3 / 2 ? READ_MS : 2 * READ_MS) + 5);
+    }
+    scenario_end(sim);
+}
