@@ -64,18 +64,22 @@ static void fill_disks(struct sim *sim, uint32_t shard, char key)
     for (uint32_t i = 0; i < sim->node_count; i++) sim_core(sim, shard, i)->disk.capacity = 0;
     line[4] = key;
     scenario_noise(line + 6, sizeof line - 7, 1);
-    for (uint32_t i = 0; !starts_with(sim_ask(sim, 0, 1000, line), "-NOSPACE"); i++) {
-        EXPECT_LT(i, 60);
+
+    /* One rejection is not enough: a new leader or a compaction may still find some space. */
+    for (uint32_t i = 0, rejected_count = 0; rejected_count < 15; i++) {
+        EXPECT_LT(i, 300);
+        const bool is_rejected = starts_with(sim_ask(sim, 0, 1000, line), "-NOSPACE");
+        rejected_count = is_rejected ? rejected_count + 1 : 0;
         sim_run_for(sim, 100);
     }
-    sim_run_for(sim, 1000); /* The leader may look for a successor with space. */
 
     /* With this, the room that is left is too small for deletes as well. */
     for (uint32_t i = 0; i < sim->node_count; i++)
         sim_core(sim, shard, i)->config.segment_size *= 16;
     char removal[8];
     (void)snprintf(removal, sizeof removal, "DEL %c", key);
-    EXPECT_TRUE(starts_with(sim_ask(sim, 0, 1000, removal), "-NOSPACE"));
+    const char *reply = sim_ask(sim, 0, 1000, removal);
+    if (!starts_with(reply, "-NOSPACE")) fail_msg("%s: %s", removal, reply);
 }
 
 static void end_with_space(struct sim *sim, uint32_t shard)
@@ -103,9 +107,19 @@ TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelate
     end_with_space(sim, BYSTANDER);
 }
 
+/* With several nodes, the leadership may move to a replica that still has room for deletes. */
+static struct sim *begin_with_one_node(uint64_t seed)
+{
+    struct sim *sim = scenario_shard_begin(1, SHARD_COUNT, seed);
+    scenario_shard_run(sim, "SPLIT 0");
+    EXPECT_TRUE(check_owner_has(&sim->shards[COORDINATOR], "c"));
+    EXPECT_TRUE(check_owner_has(&sim->shards[PARTICIPANT], "p"));
+    return sim;
+}
+
 TEST(twopc_admission, full_shard_returns_a_group_read_of_a_stream_that_it_does_not_own)
 {
-    struct sim *sim = begin(64);
+    struct sim *sim = begin_with_one_node(64);
     struct sim_session *client = scenario_connect(sim, 0);
     EXPECT_TEXT(scenario_call(client, "XGROUP CREATE {c}s g 0 MKSTREAM"), OK_REPLY);
     EXPECT_EQ(scenario_call(client, "XADD {c}s 1 f v")[0], '$');
@@ -121,7 +135,7 @@ TEST(twopc_admission, ordinary_error_does_not_hide_the_failure_that_rolls_a_scri
 {
     static const char script[] = "EVAL \"redis.call('incr', 'c') "
                                  "redis.call('msetex', 2, 'c', 7, 'p', 7, 'px', 0)\" 1 c";
-    struct sim *sim = begin(68);
+    struct sim *sim = begin_with_one_node(68);
     struct sim_session *client = scenario_connect(sim, 0);
     EXPECT_TRUE(starts_with(scenario_call(client, script), "-ERR"));
     EXPECT_TEXT(scenario_call(client, "GET c"), ONE(1));
