@@ -3,6 +3,7 @@
 
     tests/mutants.py [OPTION...] [PART-OF-A-NAME...]    all mutants, or those selected by name
     tests/mutants.py --ci                               those of the gate, and a self-test of the verdicts
+    tests/mutants.py --regressions [PART-OF-A-NAME...]  those of tests/sim/seeds.txt, without random runs
     tests/mutants.py --kvnode FOLDER PART-OF-A-NAME     only puts a kvnode with that bug there, for jepsen/run
 
 A mutant replaces a text in one file. It counts as found if a test that it names fails with it and passes without it
@@ -22,6 +23,7 @@ import tempfile
 import mutants_build
 import mutants_judge
 import mutants_seeds
+import recorded_seeds
 
 
 def mutants_of_topics():
@@ -1047,6 +1049,15 @@ CI_SEEDS = {
 }
 
 
+def regressions(by_name):
+    """The mutants of the recorded seeds by name, with only their directed tests."""
+    text = pathlib.Path(mutants_build.ROOT, recorded_seeds.PATH).read_text(encoding="utf-8")
+    for line, problem in recorded_seeds.problems(text, {name: mutant[4] for name, mutant in by_name.items()}):
+        sys.exit(f"{recorded_seeds.PATH}:{line}: {problem}")
+    return {name: (*by_name[name][:4], recorded_seeds.directed(by_name[name][4]), *by_name[name][5:])
+            for _, name in recorded_seeds.rows(text)}
+
+
 def make_kvnode(folder, chosen, directory):
     """A kvnode with the one bug that was chosen."""
     if len(chosen) != 1:
@@ -1072,7 +1083,7 @@ def run(arguments, chosen, directory):
     judge = mutants_judge.Judge(directory, arguments.seeds)
     for mutant in chosen:
         before = sum(os.times()[:4])
-        verdict, details = judge.verdict(mutant, arguments.first or arguments.ci)
+        verdict, details = judge.verdict(mutant, arguments.first or arguments.ci or arguments.regressions)
         print(f"{verdict:6}  {mutant[0]} ({sum(os.times()[:4]) - before:.1f} s of CPU): {details}", flush=True)
         results.append(verdict == "found")
     print(f"{sum(results)} passed, {results.count(False)} failed")
@@ -1087,14 +1098,17 @@ def main():
     parser.add_argument("--dev", action="store_true", help="use build/dev, which compiles faster and runs slower")
     parser.add_argument("--no-build", action="store_true")
     parser.add_argument("--ci", action="store_true")
+    parser.add_argument("--regressions", action="store_true")
     parser.add_argument("--kvnode", metavar="FOLDER")
     parser.add_argument("names", nargs="*", metavar="PART-OF-A-NAME")
     arguments = parser.parse_args()
-    if arguments.ci and (arguments.names or arguments.kvnode):
-        parser.error("--ci excludes names and --kvnode")
+    if arguments.ci and (arguments.names or arguments.kvnode or arguments.regressions):
+        parser.error("--ci excludes names, --kvnode and --regressions")
     if arguments.dev:
         mutants_build.preset = "dev"
     by_name = {mutant[0]: mutant for mutant in MUTANTS}
+    if arguments.regressions:
+        by_name = regressions(by_name)
     for part in arguments.names:
         if not any(part in name for name in by_name):
             parser.error(f"no mutant has '{part}' in its name")

@@ -244,18 +244,6 @@ check_python() {
     return $status
 }
 
-# Each line of seeds.txt has a seed and its options, and then a comment.
-replay_seeds() {
-    local ok=0 bad=0 line recorded
-    while read -r line || [ -n "$line" ]; do
-        read -r -a recorded <<<"${line%%#*}"
-        [ ${#recorded[@]} -gt 0 ] || continue
-        if build/release/bin/sim --seed "${recorded[@]}"; then ok=$((ok + 1)); else bad=$((bad + 1)); fi
-    done <tests/sim/seeds.txt || bad=$((bad + 1))
-    printf '%d passed, %d failed\n' "$ok" "$bad"
-    [ "$bad" = 0 ]
-}
-
 # Each target starts from its kept inputs; what it finds new stays in build/, a failing input is shown.
 run_fuzz() {
     local seconds=$1 ok=0 bad=0 target name corpus kept

@@ -419,7 +419,8 @@ CLEAN = {
     "tests/storage/test_log.c": "TEST(log, adds_one)\n",
     "tests/sim/scenario_disk.c": "TEST(disk,\n     fills_up)\n",
     "tests/sim/sim_main.c": 'const char *option = "--seeds";\n',
-    "tests/mutants.py": mutant_table(),
+    "tests/mutants.py": mutant_table() + "MUTANTS += [('random', 'storage/log.c', 'a + 1', 'a', ['sim'])]\n",
+    "tests/sim/seeds.txt": "# Words.\n\n7 | sum\n8 --mixed | sum\n",
     # The wording rule ignores code, link targets, longer words and test data.
     "docs/processors.md": "The cause `processor`, a [preprocessor](processors.md) that carries output.\n\n"
                           "    anew\n\n```\nanew\n```\n",
@@ -501,6 +502,7 @@ PLANTED = [
         {"old": "a + 2"}, {"old": "return"}, {"new": "a + 1"}, {"path": "storage/lost.c"}, {"tests": []},
         {"tests": ["test_gate"]}, {"tests": ["test_log log.adds log.subtracts"]}, {"tests": ["scenarios log.adds"]},
         {"tests": ["sim --lost"]}, {"copies": 2}, {"ci": "difference"})),
+    *(("mutant", "tests/sim/seeds.txt", row) for row in ("7 --mixed # sum\n", "7 | difference\n", "7 | random\n")),
     ("mutant", "jepsen/mutants", "rows='sum|register|kill\ndifference|register|kill'\n"),
 ]
 

@@ -5,6 +5,8 @@ import os
 import re
 import runpy
 
+import recorded_seeds
+
 TABLE = "tests/mutants.py"
 JEPSEN = "jepsen/mutants"
 # Every other program is built from the source of its name.
@@ -64,6 +66,9 @@ def check(root, texts, problem):
     for name in [*table["CI"], *table.get("CI_SEEDS", ())]:
         if name not in names:
             report(name, "CI lists it, but no mutant has this name")
+    tests_by_mutant = {mutant[0]: mutant[4] for mutant in table["MUTANTS"]}
+    for line, text in recorded_seeds.problems(texts.get(recorded_seeds.PATH, ""), tests_by_mutant):
+        problem(recorded_seeds.PATH, line, "mutant", text)
     for row in texts.get(JEPSEN, "").partition("rows='")[2].partition("'")[0].splitlines():
         part = row.partition("|")[0]
         if (count := sum(part in name for name in names)) != 1:

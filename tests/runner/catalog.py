@@ -251,7 +251,7 @@ def simulation(options: Options) -> Iterator[tuple[str, Step]]:
     sim, mutants = "build/release/bin/sim", (sys.executable, "tests/mutants.py")
     for name, words in SEEDS.items():
         yield "sim", spare(f"sim-{name}", "release", sim, *words.split())
-    yield "sim", spare("sim-recorded", "release", STEPS, "replay_seeds")
+    yield "sim", spare("mutants-regressions", "release", *mutants, "--regressions", "--no-build")
     yield "sim", spare("mutants-gate", "release", *mutants, "--ci")
     yield "sanitize.unit", spare("sim-mixed-asan", options.asan, "build/asan/bin/sim",
                                  *"--seed 601 --seeds 10 --mixed".split())

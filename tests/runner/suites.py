@@ -31,7 +31,7 @@ GATE = [
     *STATIC_CHECKS, *DEFAULT, "tidy-self-test", "runner-self-test", "lint-c", "lint-go",
     "known-self-test", "known-replies", "known-redis_server",
     "unit-scenarios", "unit-asan-fuzz", "instructions", "command-growth",
-    *(f"sim-{name}" for name in catalog.SEEDS), "sim-recorded", "sim-mixed-asan", "mutants-gate",
+    *(f"sim-{name}" for name in catalog.SEEDS), "mutants-regressions", "sim-mixed-asan", "mutants-gate",
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial",
     *cluster("upgrade_0_5 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
     *cluster("scripts users lease first_use undo_conflicts bitmaps string_history stored_results search_aggregate"),

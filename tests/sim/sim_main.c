@@ -200,7 +200,7 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     print_seed(arguments, seed);
     printf(" -v\n  once it is fixed, add to tests/sim/seeds.txt: ");
     print_seed(arguments, seed);
-    printf(" # what went wrong\n");
+    printf(" | the mutant that removes the fix\n");
     return false;
 }
 
