@@ -16,7 +16,8 @@ endmacro()
 
 kv_hot(node/commands call command)
 kv_hot(node/commands/data cmd_pop cmd_set cmd_sets cmd_string cmd_zset)
-kv_hot(node/engine eval eval_chunks eval_reply eval_value expiry gc order session_head shard shard_log view warm)
+kv_hot(node/engine eval eval_cache eval_chunks eval_reply eval_value expiry gc order session_head shard shard_log
+  view warm)
 kv_hot(node/engine/batch batch fetch prepare)
 kv_hot(node/engine/gc gc_turn)
 kv_hot(node/engine/jobs task)

@@ -63,7 +63,8 @@ file(GLOB sim_sources CONFIGURE_DEPENDS tests/sim/*.c)
 file(GLOB scenario_sources CONFIGURE_DEPENDS tests/sim/scenario_*.c)
 file(GLOB sim_test_sources CONFIGURE_DEPENDS tests/sim/test_*.c)
 set(sim_main ${PROJECT_SOURCE_DIR}/tests/sim/sim_main.c)
-list(REMOVE_ITEM sim_sources ${scenario_sources} ${sim_test_sources} ${sim_main})
+file(GLOB cache_checker CONFIGURE_DEPENDS tests/sim/check_cache*.c)
+list(REMOVE_ITEM sim_sources ${scenario_sources} ${sim_test_sources} ${sim_main} ${cache_checker})
 
 set(test_libraries kv_flags)
 foreach(library kv_host kv_core kv_protocol kv_raft kv_storage)
@@ -166,10 +167,20 @@ if(TARGET kvclient_static)
   endif()
 endif()
 
+# The checker of caches intercepts their lookups, which requires static linking.
+add_library(kv_check_cache OBJECT ${cache_checker})
+target_link_libraries(kv_check_cache PRIVATE ${test_libraries})
+target_sources(kv_check_cache INTERFACE $<TARGET_OBJECTS:kv_check_cache>)
+foreach(function eval_cache_find_value eval_cache_find_run eval_cache_find_count eval_cache_put_count fetch_has
+    blocks_load blocks_find blocks_get chains_find places_seek places_effect eval_find eval_peek
+    script_compile script_load_library script_is_compiled user_cache_acquire)
+  target_link_options(kv_check_cache INTERFACE LINKER:--wrap=${function})
+endforeach()
+
 if(EXISTS ${sim_main})
   file(GLOB mixed_sources CONFIGURE_DEPENDS tests/sim/mixed/*.c)
   add_library(kv_mixed OBJECT ${mixed_sources})
-  target_link_libraries(kv_mixed PRIVATE ${test_libraries})
+  target_link_libraries(kv_mixed PUBLIC kv_check_cache PRIVATE ${test_libraries})
   # The mixed workload observes the commit order through these functions, so that the server needs no test hooks.
   target_link_options(kv_mixed INTERFACE LINKER:--wrap=shard_evaluate,--wrap=batches_launch)
   add_executable(sim ${sim_main})
@@ -178,7 +189,7 @@ if(EXISTS ${sim_main})
 endif()
 if(scenario_sources)
   add_executable(scenarios ${scenario_sources} $<TARGET_OBJECTS:kv_test_main>)
-  target_link_libraries(scenarios PRIVATE ${test_libraries} PkgConfig::CMOCKA)
+  target_link_libraries(scenarios PRIVATE kv_check_cache ${test_libraries} PkgConfig::CMOCKA)
   kv_add_test(sim/scenarios scenarios)
 endif()
 

@@ -84,8 +84,18 @@ static COLD bool waits_for_roll_forward(struct eval *eval, struct slice key)
     task_exit(eval, TASK_WAITS);
 }
 
-/* @is_counted: as a hit or a miss. */
-static struct item find(struct eval *eval, struct slice key, bool is_counted)
+/* True if the running job is aborted. Neither locks nor a snapshot isolate it any more, so it could see half of a
+ * transaction. A task ends here. Any other command sees no key from now on, and is rolled back. */
+static NOINLINE bool stops_if_aborted(struct eval *eval)
+{
+    if (!job_is_aborted(eval->shard->jobs.running)) return false;
+    if (eval->job != NULL) job_exit_if_aborted(eval->job);
+    if (eval->write_set != NULL && eval->task != NULL) task_exit(eval, TASK_WAITS);
+    return true;
+}
+
+/* Each step may abort the running job. @is_counted: as a hit or a miss. */
+static struct item lock_and_find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
     if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return (struct item){0};
@@ -97,7 +107,8 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
     if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, key))
         return (struct item){0};
     if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
-        job_exit_if_aborted(eval->job);
+        return (struct item){0};
+
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
     eval_saw(eval, item.flight);
     if (!item.exists) item.flight = 0;
@@ -106,8 +117,16 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
         item = (struct item){.is_left_over = item.type != KEY_STRING};
     }
     if (eval->job != NULL) job_observe(eval->job, &item);
-    if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     if (is_counted) eval_note_read(eval, item.exists);
+    return item;
+}
+
+/* Commands reach values, elements and caches only through the items that this function returns. */
+static struct item find(struct eval *eval, struct slice key, bool is_counted)
+{
+    const struct item item = lock_and_find(eval, key, is_counted);
+    if (eval->shard->jobs.running != NULL && stops_if_aborted(eval)) return (struct item){0};
+    if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     return item;
 }
 

@@ -2,16 +2,13 @@
 
 #include <inttypes.h>
 
-#include "node/engine/batch/value_cache.h"
+#include "node/engine/eval_cache.h"
 #include "node/engine/eval_inner.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/view.h"
-#include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/past.h"
 
 #define PROBES_MAX 8u /* Lookups in the hash table that cost as much as a search in the B+ tree. */
-#define CACHED_CHUNKS_MIN 6u /* Reading fewer costs less than finding the version of their run. */
 #define RUN_UNITS 8
 #define CORRUPT_TEXT "ERR the string stored at this key is corrupt: restore or delete the key"
 
@@ -43,13 +40,13 @@ static NOINLINE uint64_t skip_hole(const struct eval_chunks *chunks, struct slic
     const struct order_range range = order_range(chunks->eval->shard, chunks->space, &metadata->id,
                                                  ELEMENT_POSITION, chunks->is_applied);
     const uint64_t rank = order_rank(&range, key);
-    uint64_t offset = 0;
     charge(chunks->eval, 4);
     if (rank == order_count(&range)) return UINT64_MAX;
     order_list(&range, rank, 1, &entry);
-    return string_chunk_offset(metadata, keydir_entry_key(entry), 0, &offset)
-               ? offset / metadata->chunk_size
-               : UINT64_MAX;
+
+    /* The string's size is no limit here, because a cached run must not depend on it. */
+    const struct slice next = keydir_entry_key(entry);
+    return next.size == key.size ? element_number(next.data + ELEMENT_PREFIX_SIZE) : UINT64_MAX;
 }
 
 uint64_t eval_chunks_seek(const struct eval_chunks *chunks, uint64_t number, uint64_t end,
@@ -104,73 +101,19 @@ static bool read_stored(const struct eval_chunks *chunks, uint64_t offset, uint6
 
 /* ---- cached runs ------------------------------------------------------------------------------ */
 
-static bool has_changed_since_snapshot(const struct eval_chunks *chunks, uint64_t first,
-                                       uint64_t end)
-{
-    uint8_t bytes[2][STRING_CHUNK_KEY_SIZE];
-    const struct slice low = string_chunk_key(bytes[0], &chunks->metadata->id, first);
-    const struct slice high = string_chunk_key(bytes[1], &chunks->metadata->id, end);
-    const struct past *past = job_snapshot_past(chunks->eval->shard, chunks->space, low);
-    return past == NULL || keydir_rank(past->undo, low) != keydir_rank(past->undo, high) ||
-           keydir_rank(past->newer, low) != keydir_rank(past->newer, high);
-}
-
-/* Finds the cache key of the run from the chunk @first on. False if the run is changing, or has few chunks.
- *
- * The highest revision and the number of its chunks identify the contents: a put raises the former, and deletes without
- * a remaining put lower the latter. */
-static bool identify_run(const struct eval_chunks *chunks, uint64_t first,
-                         struct value_cache_key *key)
-{
-    const struct shard *shard = chunks->eval->shard;
-    const struct element_id *id = &chunks->metadata->id;
-    const uint64_t end = first + EVAL_CHUNKS_RUN_COUNT;
-    uint8_t bytes[STRING_CHUNK_KEY_SIZE];
-    struct keydir_cursor cursor;
-    uint64_t count = 0;
-    charge(chunks->eval, RUN_UNITS);
-    for (uint64_t number = first; !chunks->is_applied && number < end; number++) {
-        const struct batch_hit hit = batches_find(&shard->batches, chunks->space,
-                                                  string_chunk_key(bytes, id, number));
-        if (hit.is_in_flight || hit.is_hidden) return false;
-    }
-
-    if (shard->snapshot != NULL && has_changed_since_snapshot(chunks, first, end)) return false;
-
-    key->revision = 0;
-    const struct keydir_entry *entry = keydir_seek(store_keydir(shard->store, chunks->space),
-                                                   string_chunk_key(bytes, id, first), &cursor);
-    for (; entry != NULL; entry = keydir_next(&cursor), count++) {
-        const struct keydir_info info = keydir_info(entry);
-        if (info.key.size != sizeof bytes ||
-            memcmp(info.key.data, bytes, ELEMENT_PREFIX_SIZE) != 0 ||
-            element_number(info.key.data + ELEMENT_PREFIX_SIZE) >= end)
-            break;
-        if (info.revision > key->revision) key->revision = info.revision;
-    }
-    key->location = hash64_seeded(bytes, sizeof bytes, chunks->space) + count;
-    return count >= CACHED_CHUNKS_MIN;
-}
-
 /* Sets @run to the cached run that begins at @offset. Its data stays NULL if the cache does not want it. */
 static bool find_run(const struct eval_chunks *chunks, uint64_t offset, struct slice *run)
 {
-    const struct metadata *metadata = chunks->metadata;
-    struct shard *shard = chunks->eval->shard;
-    const uint64_t now_ms = shard->core->now_ms;
-    struct value_cache_key key;
-    if (!identify_run(chunks, offset / metadata->chunk_size, &key) ||
-        value_cache_get(shard->value_cache, key, now_ms, run))
-        return true;
+    const struct eval_cache_run cached = eval_cache_find_run(chunks,
+                                                             offset / chunks->metadata->chunk_size);
+    charge(chunks->eval, RUN_UNITS);
+    *run = cached.bytes;
+    if (!cached.is_admitted) return true;
 
-    const uint64_t size = smaller((uint64_t)EVAL_CHUNKS_RUN_COUNT * metadata->chunk_size,
-                                  metadata->string_size - offset);
-    const uint64_t limit = memory_value_cache_limit(shard);
-    if (!value_cache_admits(&shard->value_cache, key, size, limit)) return true;
-    uint8_t *room = mem_alloc(size);
+    uint8_t *room = mem_alloc(cached.size);
     struct slice stored;
-    const bool is_read = read_stored(chunks, offset, offset + size, room, &stored);
-    if (is_read) *run = value_cache_put(shard->value_cache, key, stored, limit, now_ms);
+    const bool is_read = read_stored(chunks, offset, offset + cached.size, room, &stored);
+    if (is_read) *run = eval_cache_put_run(chunks->eval, &cached, stored);
     mem_free(room);
     return is_read;
 }
@@ -180,7 +123,7 @@ bool eval_chunks_read_run(const struct eval_chunks *chunks, uint64_t offset, uin
 {
     const uint64_t chunk_size = chunks->metadata->chunk_size;
     struct slice run = {0};
-    if (end - offset < CACHED_CHUNKS_MIN * chunk_size)
+    if (end - offset < EVAL_CACHE_CHUNKS_MIN * chunk_size)
         return read_stored(chunks, offset, end, room, bytes);
     const uint64_t skipped = offset % (EVAL_CHUNKS_RUN_COUNT * chunk_size);
     CHECK(skipped + end - offset <= EVAL_CHUNKS_RUN_COUNT * chunk_size);

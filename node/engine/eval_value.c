@@ -1,5 +1,5 @@
 /* eval_value.c - reads values for commands: from memory, the value cache or the disk. See eval.h. */
-#include "node/engine/batch/value_cache.h"
+#include "node/engine/eval_cache.h"
 #include "node/engine/eval_chunks.h"
 #include "node/engine/eval_inner.h"
 #include "node/engine/jobs/write_set.h"
@@ -7,8 +7,6 @@
 #include "storage/base/check.h"
 #include "storage/format/compress.h"
 #include "storage/store_value.h"
-
-#define CACHED_SIZE_MIN (2u * KIB) /* A shorter value is cheap to verify and decompress. */
 
 /* False in any case: what a command does that did not get a value. */
 static NOINLINE bool no_value(struct eval *eval, enum err err)
@@ -74,35 +72,19 @@ static enum err load(struct eval *eval, const struct keydir_entry *entry, bool i
     return value->size > FETCH_COPY_NOW_MAX ? fetch(eval, entry, value) : OK;
 }
 
-static bool find_cached(const struct eval *eval, const struct keydir_entry *entry,
-                        struct slice *value)
-{
-    return value_cache_get(eval->shard->value_cache, value_cache_key_of(keydir_info(entry).place),
-                           eval->core->now_ms, value);
-}
-
-static void offer(const struct eval *eval, const struct keydir_entry *entry, struct slice value)
-{
-    if (value.size < CACHED_SIZE_MIN) return;
-    struct shard *shard = eval->shard;
-    const struct value_cache_key key = value_cache_key_of(keydir_info(entry).place);
-    const uint64_t limit = memory_value_cache_limit(shard);
-    if (value_cache_admits(&shard->value_cache, key, value.size, limit))
-        (void)value_cache_put(shard->value_cache, key, value, limit, eval->core->now_ms);
-}
-
 /* A value above FETCH_COPY_NOW_MAX bypasses the cache, because the fetched one becomes the reply without a copy. */
 static NOINLINE enum err load_through_cache(struct eval *eval, const struct keydir_entry *entry,
                                             bool is_packed, struct slice *value)
 {
     struct work_budget *work = &eval->shard->work;
-    const bool is_cached = find_cached(eval, entry, value);
+    const bool is_cached = eval_cache_find_value(eval, entry, value);
     if (is_cached && value->size <= FETCH_COPY_NOW_MAX && work->value_left > 0) {
         work_charge_read(work, value->size);
         return OK;
     }
     const enum err err = load(eval, entry, is_packed, value);
-    if (err == OK && !is_cached && value->size <= FETCH_COPY_NOW_MAX) offer(eval, entry, *value);
+    if (err == OK && !is_cached && value->size <= FETCH_COPY_NOW_MAX)
+        eval_cache_offer_value(eval, entry, *value);
     return err;
 }
 
@@ -194,7 +176,7 @@ bool eval_value_in_memory(struct eval *eval, const struct item *item, struct sli
     *value = item->value;
     if (item->has_value) return !item->is_packed;
     if (item->batch != 0) return false;
-    if (find_cached(eval, item->entry, value)) return true;
+    if (eval_cache_find_value(eval, item->entry, value)) return true;
     /* The store returns such a value only from the tail of the log. */
     return !item->is_packed && keydir_info(item->entry).value_size > STORE_READ_NOW_MAX &&
            store_value_now(eval->shard->store, item->entry, value) == OK;
@@ -206,7 +188,7 @@ bool eval_value_for_parts(struct eval *eval, struct item *item, struct slice *va
     if (item->has_value || item->batch != 0) return eval_any_value(eval, item, value);
     const enum err err = load(eval, item->entry, item->is_packed, value);
     if (err != OK) return no_value(eval, err);
-    offer(eval, item->entry, *value);
+    eval_cache_offer_value(eval, item->entry, *value);
     return true;
 }
 

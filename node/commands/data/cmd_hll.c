@@ -2,23 +2,13 @@
  *
  * A dense HyperLogLog is changed register by register, like a bitmap. A sparse one is short, and is written whole.
  * Redis' PFCOUNT caches its count in the value; this PFCOUNT is read-only, and caches it in memory. */
-#include "node/engine/shard.h"
+#include "node/engine/eval_cache.h"
 #include "node/types/hll.h"
 #include "node/types/string_key.h"
-#include "storage/base/hash.h"
-#include "storage/base/mem.h"
 
 #define PASS_UNITS 16u  /* The cost of one pass over all registers. */
 #define SPLICES_MAX 16u /* For more elements, it is faster to decode a sparse HyperLogLog. */
-#define CACHED_COUNTS 4096u
 #define CORRUPT_TEXT "INVALIDOBJ Corrupted HLL object detected"
-
-/* A slot of shard.hll_counts. An applied revision identifies a value, so nothing is invalidated. */
-struct cached_count {
-    uint64_t revision; /* 0: unused */
-    uint64_t hash;     /* Of the database and the key. */
-    int64_t count;
-};
 
 struct hll_key {
     struct string_key *string;
@@ -167,13 +157,6 @@ static int64_t count_keys(struct eval *eval)
     return hll_count(&hll);
 }
 
-static struct cached_count *slot_for(struct shard *shard, uint64_t hash)
-{
-    if (shard->hll_counts == NULL)
-        shard->hll_counts = mem_zero(CACHED_COUNTS * sizeof *shard->hll_counts);
-    return &shard->hll_counts[hash % CACHED_COUNTS];
-}
-
 void cmd_pfcount(struct eval *eval)
 {
     const struct slice key = eval->args[1];
@@ -183,14 +166,12 @@ void cmd_pfcount(struct eval *eval)
         return;
     }
 
-    const uint64_t hash = hash64_seeded(key.data, key.size, eval->database);
-    struct cached_count cached = *slot_for(eval->shard, hash);
-    if (cached.revision == revision && cached.hash == hash) {
+    int64_t count = 0;
+    if (eval_cache_find_count(eval, key, revision, &count)) {
         eval_note_read(eval, true);
     } else {
-        cached = (struct cached_count){
-            .revision = revision, .hash = hash, .count = count_keys(eval)};
-        *slot_for(eval->shard, hash) = cached;
+        count = count_keys(eval);
+        eval_cache_put_count(eval, key, revision, count);
     }
-    resp_put_int(eval->out, cached.count);
+    resp_put_int(eval->out, count);
 }

@@ -202,7 +202,7 @@ void write_set_work(struct eval *eval, uint64_t units)
 }
 
 /* A router's batch would hold all its locks during a long read. Sent alone, that read runs on a snapshot. */
-static void limit_batched_read(const struct eval *part)
+static void limit_batched_read(struct eval *part)
 {
     struct job *job = part->write_set->job->job;
     if (!job_is_distributed(job) || !traits_has(job->eval.command, TRAIT_BATCH) ||
@@ -212,6 +212,7 @@ static void limit_batched_read(const struct eval *part)
     if (job->part_units <= BATCH_READ_SLICES * (uint64_t)part->shard->config->slice_units) return;
     part->session->head.task.restart->long_wait_count++;
     job_abort(job);
+    task_exit(part, TASK_WAITS);
 }
 
 void write_set_pause(struct eval *part, bool is_idle)
@@ -308,9 +309,6 @@ void write_set_lock_key(struct eval *part, struct slice key)
         swap_batches(write_set);
         lock_key(part, space_database(space), key);
         swap_batches(write_set);
-        /* The snapshot may have only a part of the key's last transaction. */
-        if (part->shard->snapshot != NULL && part->task != NULL && !is_valid(write_set))
-            task_exit(part, TASK_WAITS);
         if (!part->is_sliced || is_valid(write_set)) return;
         write_set_leave(write_set);
         await_retry(write_set);

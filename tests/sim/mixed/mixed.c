@@ -6,10 +6,12 @@
 #include "node/commands/command.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "tests/sim/check_cache.h"
 #include "tests/sim/check_elements.h"
 #include "tests/sim/check_state.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
+#include "tests/sim/mixed/mixed_reread.h"
 #include "tests/sim/sim_fault.h"
 #include "tests/sim/sim_run.h"
 
@@ -87,11 +89,12 @@ static void choose_thresholds(struct mixed *mixed)
     if (mixed->features.spans_deadlines) chosen.sweep_interval_ms = 1000;
     if (mixed_one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
     if (mixed_one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
-    if (mixed_one_in(mixed, 2)) {
+    if (mixed_one_in(mixed, 2) || mixed_reread_is_chosen(mixed)) {
         chosen.block_entry_count = CHOOSE(mixed, 2, 3, 4);
         chosen.block_after_ms = CHOOSE(mixed, 0, 0, 100);
     }
     chosen.string_chunk_size = CHOOSE(mixed, 2, 3, 16, 100);
+    if (mixed_reread_is_chosen(mixed)) chosen.string_chunk_size = CHOOSE(mixed, 16, 40);
     if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 16, 30, 100) * KIB;
     if (mixed_one_in(mixed, 3))
         chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
@@ -252,6 +255,17 @@ static void run_workload(struct mixed *mixed)
     if (sim_shard_has_gap(sim)) sim_fail(sim, "the checkers have missed a committed entry");
 }
 
+/* Call before the oracle runs, since the reference has caches too. */
+static void count_cache_hits(struct sim_counts *counts)
+{
+    const struct check_cache_hits hits = check_cache_take_hits();
+    counts->value_hits = hits.values;
+    counts->fetch_hits = hits.fetches;
+    counts->run_hits = hits.runs;
+    counts->count_hits = hits.counts;
+    counts->block_hits = hits.blocks;
+}
+
 static void destroy(struct mixed *mixed)
 {
     mixed_order_close(mixed);
@@ -279,12 +293,14 @@ bool mixed_run(struct sim *sim)
     mixed->reference = mixed_reference_create();
     choose_features(mixed);
     if (sim->options.races) mixed_race_choose_features(mixed);
+    if (mixed_reread_is_chosen(mixed)) mixed_reread_choose_features(mixed);
     choose_thresholds(mixed);
     mixed_form_start(mixed);
     mixed_access_start(mixed);
     mixed_order_start(mixed);
     start_cluster(mixed);
     if (!sim->has_failed) run_workload(mixed);
+    count_cache_hits(&sim->counts);
     if (!sim->has_failed) mixed_oracle_check(mixed);
     if (!sim->has_failed) mixed_message_check(mixed);
     if (sim->counts.mixed_writes + sim->counts.mixed_reads < OPS_MIN)
@@ -311,24 +327,47 @@ void mixed_print_counts(const struct sim_counts *counts)
     printf("%" PRIu64 " forbidden keys denied, %" PRIu64 " searches filtered, %" PRIu64
            " internal commands rejected\n",
            counts->mixed_forbidden, counts->mixed_filtered, counts->mixed_internal);
+    printf("cache hits verified: %" PRIu64 " values, %" PRIu64 " fetched values, %" PRIu64
+           " runs of chunks, %" PRIu64 " cardinalities, %" PRIu64 " blocks\n",
+           counts->value_hits, counts->fetch_hits, counts->run_hits, counts->count_hits,
+           counts->block_hits);
 }
 
 bool mixed_has_all_happened(const struct sim_counts *counts)
 {
-    const uint64_t floors[] = {counts->mixed_jobs,          counts->mixed_blocks,
-                               counts->mixed_expiries,      counts->mixed_ooms,
-                               counts->mixed_evictions,     counts->mixed_field_expiries,
-                               counts->mixed_denials,       counts->large_committed,
-                               counts->intents_large,       counts->intents_aborted,
-                               counts->migrations,          counts->crashes,
-                               counts->partitions,          counts->jumps,
-                               counts->lease_turns,         counts->mixed_messages,
-                               counts->mixed_times,         counts->mixed_stalls,
-                               counts->mixed_foreign_onces, counts->mixed_workers_closed,
-                               counts->mixed_sweeps,        counts->autopilot_actions,
-                               counts->mixed_matches,       counts->mixed_forbidden,
-                               counts->mixed_filtered,      counts->mixed_internal,
-                               counts->chunked_strings,     counts->flat};
+    const uint64_t floors[] = {counts->mixed_jobs,
+                               counts->mixed_blocks,
+                               counts->mixed_expiries,
+                               counts->mixed_ooms,
+                               counts->mixed_evictions,
+                               counts->mixed_field_expiries,
+                               counts->mixed_denials,
+                               counts->large_committed,
+                               counts->intents_large,
+                               counts->intents_aborted,
+                               counts->migrations,
+                               counts->crashes,
+                               counts->partitions,
+                               counts->jumps,
+                               counts->lease_turns,
+                               counts->mixed_messages,
+                               counts->mixed_times,
+                               counts->mixed_stalls,
+                               counts->mixed_foreign_onces,
+                               counts->mixed_workers_closed,
+                               counts->mixed_sweeps,
+                               counts->autopilot_actions,
+                               counts->mixed_matches,
+                               counts->mixed_forbidden,
+                               counts->mixed_filtered,
+                               counts->mixed_internal,
+                               counts->chunked_strings,
+                               counts->flat,
+                               counts->value_hits,
+                               counts->fetch_hits,
+                               counts->run_hits,
+                               counts->count_hits,
+                               counts->block_hits};
     bool has_all = true;
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) has_all &= floors[i] > 0;
     for (uint32_t i = 0; i < command_count(); i++) {

@@ -9,10 +9,12 @@
 #include "tests/sim/mixed/mixed_access.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
+#include "tests/sim/mixed/mixed_reread.h"
 
 #define ESSENTIAL_WEIGHT 5u
 #define LONG_TTL_COUNT 200003u /* A prime, so that any step visits each number once. */
 #define LONG_TTL_STEP 77377u
+#define CACHED_VALUE_SIZE 2100u
 #define TEXT_SIZE 160u
 /* Lock libraries send exactly this text. */
 #define UNLOCK_SCRIPT                                                                              \
@@ -136,13 +138,15 @@ static void add_member(struct expansion *to, const char *prefix)
 }
 
 /* Some values are stored in the index, some on disk, and some compressed. */
-static void add_value(struct expansion *to, bool is_unique)
+static void add_value(struct expansion *to, char letter)
 {
     static const uint32_t sizes[] = {0, 0, 0, 0, 0, 0, 0, 40, 0, 0, 150, 150, 0, 0, 0, 700};
     struct buf text = {0};
+    const bool is_unique = letter != 'u';
     const uint32_t number = is_unique ? ++to->mixed->generator.value_count
                                       : mixed_below(to->mixed, 12);
     buf_printf(&text, "%s%u", is_unique ? "v" : "", number);
+    if (letter == 'W') pad(&text, CACHED_VALUE_SIZE, 0);
     pad(&text, sizes[number % (sizeof sizes / sizeof sizes[0])], number + number / 16);
     add(to->part, buf_slice(&text));
     buf_close(&text);
@@ -182,7 +186,7 @@ static void add_several(struct expansion *to, char letter)
         if (letter == 's' || letter == 'y')
             add_number(to->part, "", letter == 's' ? mixed_below(mixed, 10) : 0);
         if (letter != 'V') add_member(to, "");
-        if (letter == 'V' || letter == 'Q' || letter == 'p') add_value(to, count < 3);
+        if (letter == 'V' || letter == 'Q' || letter == 'p') add_value(to, count < 3 ? 'v' : 'u');
     }
 }
 
@@ -246,8 +250,9 @@ static void add_other(struct expansion *to, char letter)
     case 'k': add_name(to, to->key % MIXED_NAMES); break;
     case 'm': add_member(to, ""); break;
     case 'l': add_member(to, mixed_below(mixed, 2) == 0 ? "[" : "("); break;
-    case 'v': add_value(to, true); break;
-    case 'u': add_value(to, false); break;
+    case 'v':
+    case 'u':
+    case 'W': add_value(to, letter); break;
     case 'j': add_document(to); break;
     case 'z':
     case 'h': add(part, slice_text(mixed_search_query(mixed, letter == 'h'))); break;
@@ -343,6 +348,14 @@ void mixed_form_choose(struct mixed *mixed, struct mixed_part *part,
                        const void *context)
 {
     const struct mixed_generator *generator = &mixed->generator;
+    const char *text = mixed_reread_form(mixed);
+    if (text != NULL &&
+        fits(command_find(slice_of(text, strcspn(text, " "))), CHECK_EXACT, context)) {
+        part->check = CHECK_EXACT;
+        mixed_form_expand(mixed, part, text, 0);
+        return;
+    }
+
     for (;;) {
         uint32_t at = 0;
         for (uint32_t left = mixed_below(mixed, generator->weight_sum);
