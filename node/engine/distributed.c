@@ -201,7 +201,7 @@ COLD void distributed_note_abandoned(const struct job *job)
         struct job *other = shard->jobs.list[i];
         struct head_restart *restart = other->eval.session->head.task.restart;
         if (!departure_is_near(demotable_age_ms(shard, other->eval.session), limit_ms) ||
-            !job_is_waiting(other, limit_ms / 3))
+            !job_is_waiting(other))
             continue;
         /* Wound-wait requires that a job keeps its priority. */
         other->eval.session->head.is_demoted = restart->needs_priority = true;

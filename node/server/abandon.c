@@ -14,9 +14,6 @@
 
 /* A pause of the process between reading a request and reading its FIN must not look like a timeout. */
 #define ELAPSED_MS_MAX (DEPARTURE_STALL_MS / 2)
-/* A coordinator cannot see why another shard is silent. After this time, it is taken to wait for a lock there. */
-#define SILENCE_MS 1000u
-#define ATTEMPTS_MAX 8u /* More than a transaction needs without contention. */
 
 /* ---- which commands can be shed --------------------------------------------------------------- */
 
@@ -28,43 +25,78 @@ static bool is_uncharged_login(const struct head *head, const struct command *co
            (traits_has(command, TRAIT_CHANGES_USER) || traits_has(command, TRAIT_AUTH_OPTION));
 }
 
-static bool is_running(const struct head *head, enum departure_kind kind)
+NOINLINE void abandon_note_deferred(struct session *session)
 {
-    if (head->task.job == NULL) return head->query != NULL || head->slots.cursor != 0;
-    /* Under contention, a transaction across shards may restart too often to be seen waiting. */
-    if (job_is_distributed(head->task.job) &&
-        (kind == DEPARTURE_TIMED_OUT || head->task.restart->attempt_count > ATTEMPTS_MAX))
-        return false;
-    return !job_is_waiting(head->task.job, SILENCE_MS);
+    struct head *head = &session->head;
+    head->is_deferred = true;
+    /* Reading and compressing its values are part of its execution. */
+    if (fetch_waits(head->fetch) || prepare_is_running(head->prepare)) {
+        head->task.grace_count = 1;
+    } else if (head->task.grace_count > 0) {
+        head->task.grace_count--;
+    }
+}
+
+/* True if a large request is being transferred or parsed, or has only just arrived. */
+static bool is_arriving(const struct core *core, const struct session *session)
+{
+    if (session->begun_ms != 0) return !session->paused || !list_empty(&session->ready);
+    return session_input(session) > MIB && session->active_ms + ELAPSED_MS_MAX > core->now_ms;
+}
+
+static bool is_running(const struct core *core, const struct session *session)
+{
+    const struct head *head = &session->head;
+    /* Under contention, a transaction may restart too often to be seen waiting. */
+    if (head->task.orphan == HEAD_ORPHAN_LOST) return false;
+    if (head->task.job != NULL) return !job_is_waiting(head->task.job);
+    if (head->query != NULL || head->slots.cursor != 0 || router_search_is_running(session))
+        return true;
+
+    const bool awaits_shard = head->task.restart != NULL &&
+                              core->now_ms < head->task.restart->retry_ms;
+    return head->task.grace_count > 0 && !session->is_parked && !awaits_shard;
 }
 
 /* Whatever queue the head command is in, it has no effect until it leaves the session's input. */
-static bool may_shed_head(const struct session *session, enum departure_kind kind)
+static bool may_shed_head(const struct core *core, struct session *session,
+                          enum departure_kind kind)
 {
-    const struct head *head = &session->head;
+    struct head *head = &session->head;
     const struct command *command = session->guess;
     if (session_input(session) == 0) return false;
     /* A worker's write stays in the input while it is relayed to the leader. */
     if (head->blocked != NULL && !session_is_proxy(session) &&
         (!head->blocked->is_ordinary || head->blocked->away.fate != BLOCKING_NOT_EXECUTED))
         return false;
-    if (!head->is_deferred) return session->trusted_size == 0 && !txn_large_is_running(session);
+    if (!head->is_deferred)
+        return session->trusted_size == 0 && !txn_large_is_running(session) &&
+               !is_arriving(core, session);
 
     if (command == NULL || head->lock != NULL || head->acks.is_begun) return false;
     if (session->login->has_global_change || query_has_begun(session)) return false;
     if (traits_has(command, TRAIT_OPERATOR) || traits_has(command, TRAIT_ADMIN)) return false;
     if ((command->flags & CMD_LOCAL) != 0) return is_uncharged_login(head, command);
-    /* A write that runs is finished, as in Redis. */
-    return (!is_running(head, kind) && !router_search_is_running(session)) ||
-           (kind == DEPARTURE_TIMED_OUT && (command->flags & CMD_WRITE) == 0);
+
+    if (!is_running(core, session)) return true;
+    head->task.orphan = HEAD_ORPHAN_SPARED;
+    return kind == DEPARTURE_TIMED_OUT && (command->flags & CMD_WRITE) == 0;
+}
+
+static const struct pending_queue *queue_of(const struct session *session)
+{
+    return session_is_routing(session) ? &session->route->queue : &session->forward.queue;
 }
 
 /* Returns true if this core holds the first unexecuted command, and may shed it. Cancels one that is elsewhere. */
 static bool withdraw(struct core *core, struct session *session, enum departure_kind kind)
 {
     if (session->closing) return false;
-    if (!session_awaits_replies(session)) return may_shed_head(session, kind);
+    if (!session_awaits_replies(session)) return may_shed_head(core, session, kind);
 
+    /* The kind matters only to reads, but release 0.5 would abort a running write across shards after a timeout. */
+    const struct pending_queue *queue = queue_of(session);
+    if (queue->count > 0 && pending_at(queue, 0)->is_write) kind = DEPARTURE_HALF_CLOSED;
     const bool is_here = session_is_forwarding(session) ? forward_withdraw(core, session, kind)
                                                         : router_withdraw(session, kind);
     if (!is_here) core->more = true;
@@ -73,8 +105,7 @@ static bool withdraw(struct core *core, struct session *session, enum departure_
 
 static bool may_have_written(const struct session *session)
 {
-    const struct pending_queue *queue = session_is_routing(session) ? &session->route->queue
-                                                                    : &session->forward.queue;
+    const struct pending_queue *queue = queue_of(session);
     for (uint32_t i = 0; i < queue->count; i++) {
         const struct pending_request *request = pending_at(queue, i);
         if (request->is_write && (request->may_have_run || request->upstream != NULL)) return true;
@@ -155,6 +186,52 @@ void abandon_tick(struct core *core)
     }
 }
 
+/* The first replies to a client that has sent its writes and left cause a reset. Without shards, all of them would have
+ * been executed by then, but a router holds the later ones back to keep their order. */
+static bool is_fire_and_forget(const struct session *session)
+{
+    if (session->route == NULL) return false;
+    if (session->departure.kind == DEPARTURE_TIMED_OUT ||
+        (session->departure.kind == DEPARTURE_NONE &&
+         session->departure.stalled_ms >= DEPARTURE_STALL_MS))
+        return false;
+    const struct pending_queue *queue = &session->route->queue;
+    if (session->route->is_pipe || session->route->wait != ROUTE_RUNS) return false;
+    if (queue->count > 0 && session_input(session) > 0) return true;
+    for (uint32_t i = 0; i < queue->count; i++) {
+        if (pending_at(queue, i)->is_write) return queue->count > 1 || session->is_eof;
+    }
+    return false;
+}
+
+static bool may_have_unfinished_write(const struct session *session)
+{
+    /* Nobody would receive a popped element, or release a lock. */
+    if (blocking_is_blocked(session)) return false;
+    if (session->trusted_size > 0 || txn_large_is_running(session)) return true;
+    /* A handoff, or a command that the router runs in several shards. */
+    if (session_is_routing(session) && session->route->pending_count > session->route->queue.count)
+        return true;
+    if (session_awaits_replies(session))
+        return session->head.blocked != NULL || pending_has_write(queue_of(session));
+
+    if (!session->head.is_deferred)
+        return session_input(session) > 0 && !list_empty(&session->ready);
+    return session->guess != NULL && (session->guess->flags & CMD_WRITE) != 0;
+}
+
+bool abandon_outlives_reset(struct core *core, struct session *session)
+{
+    if (session->closing) return false;
+    if (is_fire_and_forget(session)) return true;
+    if (!may_have_unfinished_write(session)) return false;
+
+    /* A piece of an upload looks like a waiting command, so only a stall ends a large transaction. */
+    const bool is_large = txn_large_is_running(session);
+    departure_adopt(session, DEPARTURE_TIMED_OUT, is_large ? 0 : DEPARTURE_STALL_MS);
+    return is_large || !withdraw(core, session, DEPARTURE_TIMED_OUT);
+}
+
 /* ---- the shard or leader that has the command ------------------------------------------------- */
 
 COLD void abandon_cancel_upstream(struct core *core, struct session *session,
@@ -174,7 +251,7 @@ COLD enum err abandon_receive(struct core *core, const struct wire_frame *frame)
     const uint8_t kind = reader_u8(&reader);
     if (reader.bad || reader.at != reader.end || !departure_cancels(kind)) return ERR_CORRUPT;
     struct session *proxy = proxy_find(core, frame->from, id);
-    if (proxy == NULL || proxy->proxy.origin_epoch != epoch || !may_shed_head(proxy, kind))
+    if (proxy == NULL || proxy->proxy.origin_epoch != epoch || !may_shed_head(core, proxy, kind))
         return OK;
 
     departure_demote_others(core, proxy);

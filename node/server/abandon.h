@@ -3,6 +3,9 @@
  * Queues are served oldest first. Once a wait exceeds the clients' timeout, a node would otherwise work only for
  * clients that are gone, while each of their retries joins the queue.
  *
+ * A write is shed only while it waits in a queue, or after it has lost a lock conflict. However its client has left, it
+ * otherwise finishes as in Redis: one that takes longer than the client's timeout could never succeed.
+ *
  * Only the client's node sheds, and only if it holds the connection's first unexecuted command. It replies with one
  * error and closes the connection, so no later command runs. While that command is at a leader or in a shard, the node
  * sends a cancellation on every tick. The receiver returns the command and all later ones unexecuted, as if it had lost
@@ -25,7 +28,11 @@
 struct core;
 struct wire_frame;
 
+/* Call after each dispatch that leaves the head command of @session in its input. */
+void abandon_note_deferred(struct session *session);
 void abandon_tick(struct core *core);
+/* Call when the socket of @session has broken. True if the session must continue, because a write may be running. */
+bool abandon_outlives_reset(struct core *core, struct session *session);
 /* Handles a router's cancellation for the upstream @session. */
 void abandon_cancel_upstream(struct core *core, struct session *session, enum departure_kind kind);
 /* Handles a FORWARD_CANCEL. ERR_CORRUPT: the frame is malformed. */

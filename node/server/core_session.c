@@ -5,6 +5,7 @@
 #include "node/commands/server/cmd_discovery.h"
 #include "node/pubsub/push.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/server/abandon.h"
 #include "node/server/client_eviction.h"
 #include "node/server/core_inner.h"
 #include "node/server/discovery/advertise.h"
@@ -147,39 +148,19 @@ void core_client_eof(struct core *core, struct session *session)
     sessions_mark_dirty(core, session);
 }
 
-/* The first replies to a client that has sent its writes and left cause a reset. Without shards, all of them would have
- * been executed by then, but a router holds the later ones back to keep their order. */
-static bool outlives_reset(const struct session *session)
-{
-    if (session->kind != SESSION_CLIENT || session->closing || session->route == NULL) return false;
-    if (session->departure.kind == DEPARTURE_TIMED_OUT ||
-        (session->departure.kind == DEPARTURE_NONE &&
-         session->departure.stalled_ms >= DEPARTURE_STALL_MS))
-        return false;
-    const struct pending_queue *queue = &session->route->queue;
-    if (session->route->is_pipe || session->route->wait != ROUTE_RUNS) return false;
-    if (queue->count > 0 && session_input(session) > 0) return true;
-    for (uint32_t i = 0; i < queue->count; i++) {
-        if (pending_at(queue, i)->is_write) return queue->count > 1 || session->is_eof;
-    }
-    return false;
-}
-
 void core_client_closed(struct core *core, struct session *session)
 {
-    if (outlives_reset(session)) {
-        /* It continues as if half-closed. Staying blocked keeps its output away from the host. */
-        session->connection = NULL;
-        session->departure.is_reset = session->write_blocked = true;
+    struct handoff *handoff = session->client.handoff;
+    if (handoff != NULL) handoff->connection = NULL;
+
+    if (abandon_outlives_reset(core, session)) {
+        if (handoff == NULL) departure_detach(session);
         core_client_eof(core, session);
-        return;
-    }
-    if (session->client.handoff == NULL) {
+    } else if (handoff != NULL) {
+        cmd_client_close(core, session);
+    } else {
         cmd_client_gone(core, session);
-        return;
     }
-    session->client.handoff->connection = NULL;
-    cmd_client_close(core, session);
 }
 
 /* ---- output ------------------------------------------------------------------------------------------- */

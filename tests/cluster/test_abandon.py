@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Commands and TLS handshakes whose clients have given up are shed."""
+"""Commands and TLS handshakes whose clients have given up are shed, unless they are running writes."""
 
 import contextlib
+import functools
+import select
 import socket
 import ssl
 import struct
@@ -15,6 +17,24 @@ from sharding import PATIENT, ShardedCluster
 LIBRARY = "#!lua name=l\nredis.register_function('hold', function() redis.call('set', 'c', 1) while true do end end)"
 # A node neither forwards CLIENT ID nor reads much more than 256 KiB behind it. The kernel takes the rest.
 FILLER = b"CLIENT ID\r\n" + Client.encode(["SET", "b", "x" * 1000]) * 270
+LONG_WRITE = "for i = 1, ARGV[1] + 0 do redis.call('incr', '{p}n') for j = 1, 2e5 do end end redis.call('incr', KEYS[1])"
+
+
+def leave_running_write(connect, resets):
+    """A client times out during a script on two keys, which must finish exactly once."""
+    with connect() as observer:
+        with connect() as client:
+            for count in 400, 1600, 6400:
+                observer.call("DEL", "{c}n", "{p}n")
+                client.send("EVAL", LONG_WRITE, 1, "{c}n", count)
+                if not select.select([client.socket], [], [], 0.4)[0]:
+                    break
+                client.read()
+            else:
+                raise AssertionError("the script is too short to time out")
+            client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+        wait_until("the script has finished", lambda: observer.call("GET", "{c}n") == b"1", 60)
+        assert observer.call("GET", "{p}n") == b"%d" % count
 
 
 class Abandon(unittest.TestCase):
@@ -90,6 +110,12 @@ class Abandon(unittest.TestCase):
             client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             client.close()
             wait_until("the command is shed", lambda: figure(node, "abandoned_closed") > shed)
+
+    def test_running_write_finishes_after_a_timeout(self):
+        for node in self.cluster.leader(), self.cluster.followers()[0]:
+            for database, resets in (0, False), (0, True), (1, True):
+                with self.subTest(node=node.name, database=database, resets=resets):
+                    leave_running_write(functools.partial(self.connect, node, database), resets)
 
     def test_fire_and_forget_is_executed(self):
         for node in self.cluster.nodes:

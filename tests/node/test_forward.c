@@ -1,4 +1,5 @@
 /* Tests of commands on their way to the leader and of what happens when the way breaks. */
+#include "node/commands/server/cmd_discovery.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/server/core_inner.h"
 #include "tests/node/trio.h"
@@ -447,7 +448,7 @@ TEST(forward, a_large_request_is_queued_without_a_copy_and_the_pipeline_after_it
     trio_close(&trio);
 }
 
-TEST(forward, who_goes_away_takes_its_big_request_and_its_big_reply_along)
+TEST(forward, a_kill_recalls_a_big_request_and_a_reset_a_big_reply)
 {
     for (int is_reply = 0; is_reply < 2; is_reply++) {
         struct trio trio;
@@ -463,7 +464,7 @@ TEST(forward, who_goes_away_takes_its_big_request_and_its_big_reply_along)
                                 : peers_find(origin->core->peers, leader->core->identity->node_id);
         const uint8_t type = is_reply ? WIRE_FORWARD_REPLY : WIRE_FORWARD;
         EXPECT_TRUE(fragment_lane_busy(peer_lane(peer, type)));
-        core_client_closed(origin->core, origin->client.session);
+        (is_reply ? core_client_closed : cmd_client_close)(origin->core, origin->client.session);
         origin->client.session = NULL;
         trio_run(&trio, 60);
         EXPECT_FALSE(fragment_lane_busy(peer_lane(peer, type)));
@@ -472,6 +473,20 @@ TEST(forward, who_goes_away_takes_its_big_request_and_its_big_reply_along)
         EXPECT_EQ(trio.closes, 0);
         trio_close(&trio);
     }
+}
+
+TEST(forward, a_big_write_in_transit_finishes_after_a_reset)
+{
+    struct trio trio;
+    open_slow(&trio);
+    say_big(&trio, 1);
+    trio_run(&trio, 60);
+    core_client_closed(trio.members[1].core, trio.members[1].client.session);
+    trio.members[1].client.session = NULL;
+    trio_run(&trio, 3000);
+    EXPECT_EQ(trio.members[0].core->proxies->count, 0);
+    EXPECT_TEXT(trio_ask(&trio, 1, "STRLEN big\r\n", 100), ":2097152\r\n");
+    trio_close(&trio);
 }
 
 /* What did not reach the old leader as a whole was certainly not carried out, so it is carried out now. */

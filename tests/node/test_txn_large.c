@@ -1,4 +1,5 @@
 /* Tests of transactions and commands that exceed one log entry, one iteration or one request. */
+#include "node/commands/server/cmd_discovery.h"
 #include "tests/node/trio.h"
 #include "tests/node/turn_fixture.h"
 
@@ -468,11 +469,28 @@ TEST(txn_large, the_leader_bounds_and_drops_uploads)
     say(&trio, 1, "EXEC\r\n");
     for (int i = 0; i < 2000 && jobs->uploads == NULL; i++) trio_run(&trio, 1);
     EXPECT_TRUE(jobs->queued_size > 0);
-    core_client_closed(trio.members[1].core, trio.members[1].client.session);
+    cmd_client_close(trio.members[1].core, trio.members[1].client.session);
     trio.members[1].client.session = NULL;
     trio_run(&trio, 1500);
     EXPECT_TRUE(jobs->uploads == NULL);
     EXPECT_EQ(jobs->queued_size, 0);
+    trio_close(&trio);
+}
+
+TEST(txn_large, an_upload_finishes_after_a_reset)
+{
+    struct trio trio;
+    trio_open(&trio);
+    const struct jobs *jobs = &trio.members[0].core->shard->jobs;
+    queue_on(&trio, 1);
+    say(&trio, 1, "EXEC\r\n");
+    for (int i = 0; i < 2000 && jobs->uploads == NULL; i++) trio_run(&trio, 1);
+    EXPECT_TRUE(jobs->queued_size > 0);
+    core_client_closed(trio.members[1].core, trio.members[1].client.session);
+    trio.members[1].client.session = NULL;
+    trio_run(&trio, 3000);
+    EXPECT_EQ(jobs->queued_size, 0);
+    EXPECT_TEXT(trio_ask(&trio, 1, "EXISTS n\r\n", 100), ":1\r\n");
     trio_close(&trio);
 }
 

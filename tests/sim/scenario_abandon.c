@@ -1,5 +1,6 @@
-/* Commands whose clients have left while they wait in a shard (node/server/abandon.h). */
+/* Commands whose clients have left while they wait or run in a shard (node/server/abandon.h). */
 #include "node/server/abandon.h"
+#include "node/server/session/sessions.h"
 #include "node/server/util/counters.h"
 #include "tests/sim/scenario_twopc.h"
 #include "tests/sim/sim_handoff.h"
@@ -101,21 +102,24 @@ TEST(abandon, many_half_closed_clients_wait_less)
     scenario_end(sim);
 }
 
-/* The participant's vote races with the cancellation. */
+/* The release of the locks races with the cancellation. */
 TEST(abandon, reply_tells_the_outcome_whenever_the_wait_ends)
 {
     struct sim *sim = begin(4);
     uint32_t counts[2] = {0};
     for (uint64_t ms = TIMEOUT_MS - 20; ms < TIMEOUT_MS + 150; ms += 5) {
-        struct sim_session *client = hold_keys(sim, ms);
-        sim_session_send(client, "INCR b");
+        struct sim_session *holder = hold_keys(sim, ms);
+        struct sim_session *client = scenario_connect(sim, 0);
+        sim_session_send(client, "MSET c 2 p 2\nINCR b");
         sim_run_for(sim, TIMEOUT_MS);
         half_close(client);
         const bool is_shed = strcmp(receive(client), ABANDONED) == 0;
         if (!is_shed) EXPECT_TEXT(receive(client), ":1\r\n");
         counts[is_shed]++;
+        EXPECT_TEXT(receive(holder), OK_REPLY);
+        sim_session_close(holder);
         EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET c p b"),
-                    is_shed ? "*3\r\n" ONE(0) ONE(0) ONE(0) : "*3\r\n" ONE(1) ONE(1) ONE(1));
+                    is_shed ? "*3\r\n" ONE(1) ONE(1) ONE(0) : "*3\r\n" ONE(2) ONE(2) ONE(1));
         sim_session_close(client);
         reset(sim);
     }
@@ -171,6 +175,152 @@ TEST(abandon, key_order_reports_writes_that_have_overtaken)
     EXPECT_TEXT(scenario_call(holder, "MGET c b"), TWO(1, 1));
     scenario_end(sim);
 }
+
+/* ---- running writes --------------------------------------------------------------------------- */
+
+/* Makes @count round trips between the shards of the keys @first and @other. */
+#define TRIPS(count, first, other)                                                                 \
+    "for i = 1, " #count " do redis.call('incr', '" other "') end redis.call('incr', '" first "')"
+#define LONG_WRITE "EVAL \"" TRIPS(100, "c", "p") "\" 1 c"
+
+static void set_delay(struct sim *sim, uint32_t ms)
+{
+    for (uint32_t shard = 0; shard < SHARD_COUNT; shard++) {
+        for (uint32_t link = 0; link < 9; link++)
+            sim->net.link_delay[shard][link / 3][link % 3] = ms * SIM_MS;
+    }
+}
+
+static uint64_t client_count(struct sim *sim, uint32_t node)
+{
+    const struct sessions *sessions = sim_core(sim, 0, node)->core->sessions;
+    return sessions->count - sessions->upstream_count;
+}
+
+static void leave(struct sim_session *client, bool resets)
+{
+    client->sim->net.reports_eof = !resets;
+    sim_session_close(client);
+}
+
+TEST(abandon, running_write_across_shards_finishes_however_its_client_leaves)
+{
+    static const char *const requests[] = {LONG_WRITE, "MULTI\n" LONG_WRITE "\nEXEC"};
+    struct sim *sim = begin(9);
+    for (uint32_t i = 0; i < 16; i++) {
+        const bool hands_off = i / 4 == 3;
+        const uint32_t node = hands_off ? COORDINATOR : i / 4;
+        struct sim_session *client = scenario_connect(sim, node);
+        sim_core(sim, 0, node)->core->config->handoff_count = hands_off ? 2 : 0;
+        for (uint32_t j = 0; j < 16; j++) EXPECT_TEXT(scenario_call(client, "SET c 0"), OK_REPLY);
+
+        set_delay(sim, 5);
+        sim_session_send(client, "%s", requests[i & 1]);
+        sim_run_for(sim, TIMEOUT_MS);
+        EXPECT_EQ(client->conn->is_lent, hands_off);
+        leave(client, (i & 2) != 0);
+        sim_run_for(sim, SHED_MS);
+        EXPECT_EQ(leader_of(sim, COORDINATOR)->jobs.count, 1);
+
+        set_delay(sim, 0);
+        RUN_UNTIL(sim, client_count(sim, node) == 0)
+        EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET c p"), "*2\r\n" ONE(1) "$3\r\n100\r\n");
+        reset(sim);
+    }
+    scenario_end(sim);
+}
+
+TEST(abandon, slow_participant_is_not_a_wait_even_while_others_are_shed)
+{
+    struct sim *sim = begin(10);
+    struct sim_session *holder = hold_keys(sim, 1000); /* Too short for a failover. */
+    struct sim_session *waiters[DEPARTURE_OVERLOAD_COUNT];
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) {
+        waiters[i] = scenario_connect(sim, 0);
+        sim_session_send(waiters[i], "MSET c 2 p 2");
+    }
+    sim_run_for(sim, TIMEOUT_MS);
+    half_close(holder);
+    sim_run_for(sim, SHED_MS);
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) half_close(waiters[i]);
+    EXPECT_TEXT(receive(holder), OK_REPLY);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET c p"), TWO(1, 1));
+    scenario_end(sim);
+}
+
+TEST(abandon, wait_that_ended_before_the_timeout_does_not_count)
+{
+    struct sim *sim = begin(11);
+    struct sim_session *holder = scenario_connect(sim, 0);
+    struct sim_session *client = scenario_connect(sim, 0);
+    set_delay(sim, 5);
+    send_until(holder, "EVAL \"" TRIPS(20, "b", "p") "\" 1 b", LOCKED);
+    sim_session_send(client, "MSET c 1 p 1");
+    EXPECT_TEXT(receive(holder), NIL);
+
+    /* The participant gets the lock, and has nothing to send until its intent is durable. */
+    const struct distributed_stats *stats = &leader_of(sim, PARTICIPANT)->distributed.stats;
+    const uint64_t prepare_count = stats->prepare_count;
+    RUN_UNTIL(sim, stats->prepare_count > prepare_count)
+    stall_disks(sim, PARTICIPANT, 1000);
+    sim_run_for(sim, 30);
+    leave(client, true);
+    RUN_UNTIL(sim, client_count(sim, 0) == 1)
+    EXPECT_TEXT(scenario_call(holder, "MGET c p"), TWO(1, 1));
+    scenario_end(sim);
+}
+
+TEST(abandon, write_that_loses_a_conflict_is_shed_only_if_its_client_had_left)
+{
+    struct sim *sim = begin(12);
+    for (uint32_t has_left = 0; has_left < 2; has_left++) {
+        struct sim_session *older = scenario_connect(sim, 0);
+        struct sim_session *client = scenario_connect(sim, 0);
+        set_delay(sim, 5);
+        send_until(older, "EVAL \"" TRIPS(60, "p", "{p}other") "\" 1 b", LOCKED);
+        sim_session_send(client, LONG_WRITE);
+        sim_run_for(sim, TIMEOUT_MS);
+        if (has_left) half_close(client);
+
+        /* The wait for the older one is too short to be reported. */
+        EXPECT_TEXT(receive(older), NIL);
+        sim_run_for(sim, 100);
+        if (!has_left) half_close(client);
+        EXPECT_TEXT(receive(client), has_left ? ABANDONED : NIL);
+        set_delay(sim, 0);
+        reset(sim);
+    }
+    scenario_end(sim);
+}
+
+TEST(abandon, key_order_finishes_a_running_write_behind_a_waiting_one)
+{
+    struct sim *sim = begin(13);
+    struct sim_session *holder = scenario_connect(sim, 0);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim_core(sim, 0, 0)->core->config->pipeline_order = CONFIG_ORDER_KEY;
+    EXPECT_TEXT(
+        scenario_call(client,
+                      "EVAL \"for i = 1, 60000 do redis.call('rpush', KEYS[1], i) end\" 1 {c}l"),
+        NIL);
+    set_delay(sim, 5);
+    send_until(holder, "EVAL \"" TRIPS(300, "b", "p") "\" 1 b", LOCKED);
+
+    /* LINSERT becomes a long job. */
+    sim_core(sim, COORDINATOR, COORDINATOR)->core->config->slice_units = 8;
+    sim->slice_time = 10 * SIM_MS;
+    sim_session_send(client, "INCR p\nLINSERT {c}l AFTER 60000 0");
+    sim_run_for(sim, TIMEOUT_MS);
+    EXPECT_EQ(leader_of(sim, COORDINATOR)->jobs.count, 1);
+    half_close(client);
+    sim_run_for(sim, SHED_MS);
+    EXPECT_EQ(leader_of(sim, COORDINATOR)->jobs.count, 1);
+    EXPECT_TEXT(receive(client), "-" ABANDON_UNCERTAIN_TEXT "\r\n");
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "LINDEX {c}l -1"), ONE(0));
+    scenario_end(sim);
+}
+
+/* ---- demotion --------------------------------------------------------------------------------- */
 
 /* Returns the position in which an old transaction runs among itself and a young one. */
 static const char *position_of_old(struct sim *sim, bool has_timeout)

@@ -21,6 +21,7 @@ struct prepared {
 
 struct prepare {
     uint32_t count;
+    bool is_running;
     struct prepared *values;
 };
 
@@ -92,11 +93,18 @@ NOINLINE bool prepare_values(struct prepare **of, const struct prepare_rules *ru
         CHECK(value->arg < count);
         while (value->step != PREPARE_DONE) {
             if (*budget == 0) return false;
+            prepare->is_running = true;
             const uint64_t done = advance(value, args[value->arg], *budget);
             *budget = done < *budget ? *budget - done : 0;
         }
     }
+    prepare->is_running = false;
     return true;
+}
+
+bool prepare_is_running(const struct prepare *prepare)
+{
+    return prepare != NULL && prepare->is_running;
 }
 
 /* What of it is stored. */

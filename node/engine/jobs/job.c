@@ -174,6 +174,8 @@ void job_drop(struct job *job)
     if (job->at < jobs->scanned_count) swap_places(jobs, job, --jobs->scanned_count);
     swap_places(jobs, job, --jobs->count);
     head->job = NULL;
+    head->grace_count = job->task.end == TASK_LOCKED ? 0 : HEAD_GRACE_COUNT;
+    if (job->task.end == TASK_LOCKED || job->abort == TASK_LOCKED) job_note_lost_conflict(job);
     job_unpark(job);
     if (jobs->count == 0) unpark_all(shard->core, &jobs->unadmitted);
     job_note_release(job);
@@ -375,7 +377,6 @@ void job_pause(struct job *job, bool is_idle)
 void job_sleep(struct job *job)
 {
     job->is_asleep = true;
-    job->slept_ms = job->eval.core->now_ms;
     job_pause(job, true);
 }
 
@@ -390,10 +391,21 @@ bool job_is_asleep(const struct job *job)
     return job->is_asleep;
 }
 
-bool job_is_waiting(const struct job *job, uint64_t sleep_ms)
+bool job_is_waiting(const struct job *job)
 {
     if (job->is_queued || job->poll_ms != 0 || job->wanted_all != job->held_all) return true;
-    return job->is_asleep && job->eval.core->now_ms - job->slept_ms >= sleep_ms;
+    return job->is_asleep && job->has_remote_wait;
+}
+
+void job_set_remote_wait(struct job *job, bool is_waiting)
+{
+    job->has_remote_wait = is_waiting;
+}
+
+void job_note_lost_conflict(struct job *job)
+{
+    struct head_task *head = &job->eval.session->head.task;
+    if (head->orphan == HEAD_ORPHAN_SPARED) head->orphan = HEAD_ORPHAN_LOST;
 }
 
 void job_await_applied(struct job *job)

@@ -104,8 +104,11 @@ void job_pause(struct job *job, bool is_idle);
 void job_sleep(struct job *job);
 void job_wake(struct job *job);
 bool job_is_asleep(const struct job *job);
-/* True if @job waits for a lock, or has been asleep for @sleep_ms. */
-bool job_is_waiting(const struct job *job, uint64_t sleep_ms);
+/* True if @job waits for a lock, or sleeps while a participant waits for a lock or for admission. */
+bool job_is_waiting(const struct job *job);
+void job_set_remote_wait(struct job *job, bool is_waiting);
+/* Call when @job must restart because of another job's locks. */
+void job_note_lost_conflict(struct job *job);
 /* Makes the session of @job ready, if job_run() has parked it. */
 void job_unpark(struct job *job);
 /* True if job_run() would do nothing in this iteration. */
@@ -172,7 +175,7 @@ void job_order_time(struct job *job);
 /* Aborts a script that has called TIME if a later one of this shard has used one of its @keys in another shard. Call
  * when it holds all its locks. @keys: as head_restart.contended; NULL: too many to list. */
 void job_order_foreign_keys(struct job *job, const struct buf *keys);
-/* An aborted job has no effect. job_exit_if_aborted() ends its task. */
+/* An aborted job has no effect, and eval_find() gives it no key. job_exit_if_aborted() ends its task. */
 void job_abort(struct job *job); /* Its command runs again, inline at first. */
 bool job_is_aborted(const struct job *job);
 void job_exit_if_aborted(struct job *job);

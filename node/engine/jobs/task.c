@@ -165,6 +165,7 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
     const enum task_end end = run_inline(eval, function);
     if (end != TASK_LONG && end != TASK_LARGE) return;
     head->is_long = true;
+    head->grace_count = HEAD_GRACE_COUNT;
     head->is_large = end == TASK_LARGE;
     eval->waits = true;
     eval->core->more = true;

@@ -17,6 +17,7 @@ void write_set_promote(struct eval *eval)
     head->is_oversized |= head->is_unsliced;
     head->is_unsliced = false;
     head->is_long = true;
+    head->grace_count = HEAD_GRACE_COUNT;
     head->needs_leader |= eval->is_local;
     head->kill_count = eval->shard->jobs.kill_count;
     eval->overflows = false;

@@ -302,6 +302,7 @@ bool lock_queue_list(const struct job *job, struct buf *out)
 void lock_queue_wound(uint64_t priority, struct job *holder)
 {
     if (holder->priority <= priority || job_is_aborted(holder)) return;
+    job_note_lost_conflict(holder);
     job_abort(holder);
     holder->eval.core->more = true;
 }

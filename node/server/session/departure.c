@@ -30,10 +30,19 @@ void departure_observe(struct session *session, struct departure_sample sample)
                                                                   : DEPARTURE_HALF_CLOSED;
 }
 
+void departure_detach(struct session *session)
+{
+    /* Staying blocked keeps its output away from the host. */
+    session->connection = NULL;
+    session->departure.is_reset = session->write_blocked = true;
+}
+
 void departure_adopt(struct session *session, enum departure_kind kind, uint32_t stalled_ms)
 {
-    session->departure = (struct departure){
-        .progress = progress_of(session), .stalled_ms = stalled_ms, .kind = (uint8_t)kind};
+    session->departure = (struct departure){.progress = progress_of(session),
+                                            .stalled_ms = stalled_ms,
+                                            .kind = (uint8_t)kind,
+                                            .is_reset = session->departure.is_reset};
 }
 
 bool departure_is_stalled(const struct departure *departure)

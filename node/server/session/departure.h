@@ -32,7 +32,7 @@ struct departure {
     uint64_t held_until_ms; /* Requests that were canceled are not sent again before then. */
     uint32_t stalled_ms;    /* Time without progress; saturates. */
     uint8_t kind;           /* enum departure_kind */
-    bool is_reset;          /* The socket is gone, and the session only finishes its pipeline. */
+    bool is_reset;          /* The socket is gone, and the session only finishes its writes. */
 };
 
 /* What the caller knows beyond the session. */
@@ -43,7 +43,9 @@ struct departure_sample {
 };
 
 void departure_observe(struct session *session, struct departure_sample sample);
-/* Continues the observation of another core, which had the socket. */
+/* The socket is gone. The session continues as if half-closed, and its output is discarded. */
+void departure_detach(struct session *session);
+/* Continues from this state, for example that of another core which had the socket. */
 void departure_adopt(struct session *session, enum departure_kind kind, uint32_t stalled_ms);
 
 /* True if commands are ever canceled for this @kind, which may come from a peer. */

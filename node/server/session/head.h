@@ -36,6 +36,16 @@ struct head_access {
     uint8_t paid;                 /* Rate limiters in which the attempt counts as a failure. */
 };
 
+/* A restart takes at most this many dispatches, unless the command has to queue for something. */
+#define HEAD_GRACE_COUNT 5u
+
+/* What has happened since the client gave up (node/server/abandon.h). */
+enum head_orphan {
+    HEAD_HAS_CLIENT,
+    HEAD_ORPHAN_SPARED, /* The command was not shed, because it was running. */
+    HEAD_ORPHAN_LOST,   /* It has lost a lock conflict since. */
+};
+
 /* A command that runs as a task (task.h). */
 struct head_task {
     struct job *job;      /* NULL: no job is running. */
@@ -52,9 +62,11 @@ struct head_task {
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;
-    uint8_t snapshot_count;       /* Its attempts to read a snapshot (job_snapshot.h). */
-    bool needs_leader;            /* A search that this replica cannot serve. */
-    uint64_t kill_count;          /* jobs.kill_count when the script was found to be long. */
+    uint8_t snapshot_count; /* Its attempts to read a snapshot (job_snapshot.h). */
+    bool needs_leader;      /* A search that this replica cannot serve. */
+    uint8_t grace_count;    /* Dispatches for which it counts as running, even without a job. */
+    uint8_t orphan;         /* enum head_orphan */
+    uint64_t kill_count;    /* jobs.kill_count when the script was found to be long. */
     struct head_restart *restart; /* node/engine/distributed.h; may be NULL. */
 };
 

@@ -238,6 +238,7 @@ bool handoff_is_idle(const struct core *core)
 NOINLINE uint64_t handoff_send(struct core *core, struct session *session, struct slice bytes)
 {
     const struct net *net = core->net;
+    if (session->client.handoff->connection == NULL) return bytes.size;
     const uint64_t size = net->client_send(net->context, session->client.handoff->connection,
                                            bytes.data, bytes.size);
     if (size < bytes.size) handoff_end(core, session); /* Core 0 deals with slow readers. */
@@ -248,7 +249,8 @@ void handoff_pause(struct core *core, struct session *session, bool is_paused)
 {
     const struct net *net = core->net;
     const struct handoff *handoff = session->client.handoff;
-    if (!handoff->is_ending) net->client_pause(net->context, handoff->connection, is_paused);
+    if (!handoff->is_ending && handoff->connection != NULL)
+        net->client_pause(net->context, handoff->connection, is_paused);
 }
 
 static uint64_t blocked_ms(const struct core *core, const struct session *session)
@@ -290,7 +292,8 @@ static void return_socket(struct core *core, struct handoff *handoff)
     const struct slice input = session_input_bytes(session);
     struct buf unsent = {0};
     struct buf txn = {0};
-    net->client_release(net->context, handoff->connection, &unsent);
+    if (handoff->connection != NULL)
+        net->client_release(net->context, handoff->connection, &unsent);
     /* Core 0 counts these bytes when it sends them. */
     const uint64_t unreported_size = session->sent - handoff->sent;
     handoff->sent += unsent.size < unreported_size ? unsent.size : unreported_size;
@@ -306,6 +309,7 @@ static void return_socket(struct core *core, struct handoff *handoff)
                                           .begun_size = begun_size(session),
                                           .waited_ms = blocked_ms(core, session),
                                           .departure_kind = session->departure.kind,
+                                          .is_reset = handoff->connection == NULL,
                                           .stalled_ms = session->departure.stalled_ms,
                                           .is_eof = handoff->is_eof,
                                           .is_closing = session->closing};

@@ -33,7 +33,9 @@ struct handoff_report {
     uint64_t trusted_size; /* As in struct session, of that input. */
     /* The size of the input's first command if the upstream session goes on with it, and how long it has blocked. */
     uint64_t begun_size, waited_ms;
-    uint32_t departure_kind, stalled_ms; /* As in struct departure. */
+    /* As in struct departure. */
+    uint16_t departure_kind, is_reset;
+    uint32_t stalled_ms;
 };
 
 struct handoff {

@@ -200,6 +200,55 @@ bool router_cancel(struct session *session, enum blocking_cancel how)
     return true;
 }
 
+/* False if the node of @upstream is too old for that. */
+static bool cancel(struct core *core, const struct router_upstream *upstream,
+                   enum departure_kind kind)
+{
+    const struct peer *peer = peers_find(core->peers, upstream->to.node);
+    if (upstream->to.node != bus_self(core).node &&
+        (peer == NULL || peer->level < WIRE_LEVEL_CHUNKS))
+        return false;
+    channel_cancel(upstream->channel, (uint8_t)kind);
+    return true;
+}
+
+/* True if @upstream has neither answered nor returned its requests, and does not wait for the router to read. */
+static bool is_executing(const struct router_upstream *upstream)
+{
+    const struct slice input = channel_input(upstream->channel);
+    if (channel_state(upstream->channel) != CHANNEL_OPEN || input.size >= CHANNEL_WINDOW_SIZE / 2)
+        return false;
+
+    for (uint64_t at = 0, size = 0, count = 0; count < upstream->pending_count; at += size) {
+        if (at == input.size ||
+            reply_scan(&(struct reply_scan){0}, slice_of(input.data + at, input.size - at),
+                       &size) != RESP_OK)
+            return true;
+        count += input.data[at] != RESP_PUSH;
+    }
+    return false;
+}
+
+/* With pipeline-order = key, later writes may run in other shards, and closing their channels would abort them. Cancels
+ * those that only wait. Returns true if any is unfinished. */
+static bool cancel_parallel_writes(struct router_client *client)
+{
+    const struct router_upstream *first = router_request_at(client, 0)->upstream;
+    const struct router_upstream *seen[SHARDS_MAX] = {0};
+    bool is_busy = false;
+    for (uint32_t i = 1; i < client->route.queue.count; i++) {
+        const struct pending_request *request = router_request_at(client, i);
+        const struct router_upstream *upstream = request->upstream;
+        if (!request->is_write || upstream == NULL || upstream == first ||
+            seen[upstream->to.shard] == upstream)
+            continue;
+        seen[upstream->to.shard] = upstream;
+        is_busy |= is_executing(upstream) &&
+                   cancel(client->router->core, upstream, DEPARTURE_HALF_CLOSED);
+    }
+    return is_busy;
+}
+
 COLD bool router_withdraw(struct session *session, enum departure_kind kind)
 {
     struct router_client *client = client_of(session);
@@ -209,15 +258,12 @@ COLD bool router_withdraw(struct session *session, enum departure_kind kind)
     if (client->route.pending_count > client->route.queue.count)
         return kind == DEPARTURE_TIMED_OUT &&
                (client->gather == NULL || router_gather_is_read(client));
-    const struct router_upstream *upstream = router_request_at(client, 0)->upstream;
-    if (upstream == NULL) return true;
 
-    const struct peer *peer = peers_find(core->peers, upstream->to.node);
-    if (upstream->to.node == bus_self(core).node ||
-        (peer != NULL && peer->level >= WIRE_LEVEL_CHUNKS)) {
-        channel_cancel(upstream->channel, (uint8_t)kind);
+    const bool has_parallel_write = cancel_parallel_writes(client);
+    const struct router_upstream *upstream = router_request_at(client, 0)->upstream;
+    if (upstream == NULL) return !has_parallel_write;
+    if (cancel(core, upstream, kind))
         session->departure.held_until_ms = core->now_ms + DEPARTURE_HOLD_MS;
-    }
     return false;
 }
 

@@ -150,7 +150,14 @@ void router_handoff_tick(struct router_client *client)
 static void reclaim_socket(struct router_client *client)
 {
     const struct net *net = client->router->core->net;
-    net->client_reclaim(net->context, client->session->connection);
+    struct session *session = client->session;
+    if (session->departure.is_reset) return;
+    if (client->handoff.last.is_reset) {
+        net->client_close(net->context, session->connection);
+        departure_detach(session);
+    } else {
+        net->client_reclaim(net->context, session->connection);
+    }
 }
 
 static void finish(struct router_client *client)

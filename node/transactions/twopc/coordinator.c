@@ -254,13 +254,28 @@ void coordinator_flush(struct coordinator *coordinator)
     coordinator->twopc->contacted |= coordinator->participants;
 }
 
-static void await_message(struct coordinator *coordinator)
+/* Decides whether the transaction may be shed (node/server/abandon.h). A participant that does not report may be busy
+ * or waiting. Its silence counts as a wait only while transactions pile up here. */
+static void update_remote_wait(const struct coordinator *coordinator)
+{
+    const struct eval *job = coordinator->job;
+    const bool is_presumed = (coordinator->awaited & ~coordinator->reporting) != 0 &&
+                             job->core->now_ms - coordinator->awaited_ms >= DEPARTURE_STALL_MS &&
+                             job->shard->distributed.coordinator_count >= DEPARTURE_OVERLOAD_COUNT;
+    job_set_remote_wait(job->job, coordinator->waiting != 0 || is_presumed);
+}
+
+/* @awaited: the bit of the shard whose result is needed, or 0 for votes, which need no further lock. */
+static void await_message(struct coordinator *coordinator, uint64_t awaited)
 {
     if (coordinator->error.size > 0) {
         growth_reject(coordinator->job, (const char *)coordinator->error.data);
         task_abort(coordinator->job);
     }
     coordinator_flush(coordinator);
+    coordinator->awaited = awaited;
+    coordinator->awaited_ms = coordinator->job->core->now_ms;
+    update_remote_wait(coordinator);
     job_sleep(coordinator->job->job);
 }
 
@@ -287,7 +302,7 @@ void coordinator_send(struct coordinator *coordinator, uint64_t shard,
         operation->kind >= OPERATION_BEGIN)
         return;
     for (const uint64_t offset = link->received; !twopc_link_has_frame(link, offset);)
-        await_message(coordinator);
+        await_message(coordinator, TWOPC_BIT(shard));
 }
 
 struct operation_result coordinator_receive(struct coordinator *coordinator, uint64_t shard)
@@ -298,7 +313,7 @@ struct operation_result coordinator_receive(struct coordinator *coordinator, uin
         CHECK(shard != coordinator->local);
         if ((coordinator->voted & TWOPC_BIT(shard)) != 0)
             operation_give_up(coordinator->job, shard);
-        await_message(coordinator);
+        await_message(coordinator, TWOPC_BIT(shard));
     }
     if (!operation_decode_result(frame, &result)) operation_give_up(coordinator->job, shard);
     if (result.reply.data[0] == RESP_ERROR && !coordinator_is_serial(coordinator) &&
@@ -452,7 +467,7 @@ void coordinator_prepare(struct coordinator *coordinator)
     job_stop_timer(coordinator->job->job);
     if (!write_set->whole.wrote) coordinator_await_earlier_commands(coordinator);
     ask_for_votes(coordinator, write_set->whole.wrote ? OPERATION_PREPARE : OPERATION_VALIDATE);
-    while (coordinator->voted != coordinator->participants) await_message(coordinator);
+    while (coordinator->voted != coordinator->participants) await_message(coordinator, 0);
     /* From here on it may commit, and must not be sent again. */
     coordinator->lock_deadline_ms = coordinator->batch_begun_ms = 0;
     write_set->growth.removes |= (growth_flags(coordinator) & OPERATION_REMOVES) != 0;
@@ -492,6 +507,8 @@ static void restart(struct coordinator *coordinator, uint64_t shard, enum twopc_
     } else if (failure != TWOPC_CONFLICT) {
         note_unavailable(coordinator, shard);
         distributed_back_off(job->shard, job->session, (uint8_t)shard);
+    } else {
+        job_note_lost_conflict(job->job);
     }
     job_drop(job->job);
 }
@@ -507,6 +524,15 @@ static void shed_results(struct coordinator *coordinator)
     job_drop(coordinator->job->job);
 }
 
+static void note_activity(struct coordinator *coordinator, const struct twopc_message *message)
+{
+    const uint64_t bit = TWOPC_BIT(message->peer.shard);
+    const uint8_t activity = message->type == TWOPC_RESULTS ? message->code : TWOPC_RUNS;
+    if (activity != TWOPC_UNREPORTED) coordinator->reporting |= bit;
+    coordinator->waiting = (coordinator->waiting & ~bit) | (activity == TWOPC_WAITS ? bit : 0);
+    update_remote_wait(coordinator);
+}
+
 void coordinator_deliver(struct twopc *twopc, const struct twopc_message *message)
 {
     struct coordinator *coordinator = twopc_find(&twopc->coordinators, &message->id);
@@ -516,6 +542,7 @@ void coordinator_deliver(struct twopc *twopc, const struct twopc_message *messag
         coordinator->error.size > 0)
         return;
     const bool is_heartbeat = message->type == TWOPC_RESULTS && message->data.size == 0;
+    note_activity(coordinator, message);
     if (!is_heartbeat) job_wake(coordinator->job->job);
     if (message->type == TWOPC_FAILED && message->code == TWOPC_REJECTED) {
         buf_append(&coordinator->error, message->data.data,
@@ -536,7 +563,10 @@ void coordinator_deliver(struct twopc *twopc, const struct twopc_message *messag
 void coordinator_cancel(struct twopc *twopc, const struct intent_id *id)
 {
     struct coordinator *coordinator = twopc_find(&twopc->coordinators, id);
-    if (coordinator != NULL) job_drop(coordinator->job->job);
+    if (coordinator == NULL) return;
+    /* A prepared participant requests this when it is wounded. */
+    job_note_lost_conflict(coordinator->job->job);
+    job_drop(coordinator->job->job);
 }
 
 /* Each shard limits the lock waits of a batch. Other time counts only if commands wait for the batch's own locks, or
@@ -561,6 +591,7 @@ static bool is_batch_overdue(const struct coordinator *coordinator)
 static void tick(struct coordinator *coordinator, uint64_t lost_node)
 {
     const uint64_t running = coordinator->participants & ~coordinator->voted;
+    update_remote_wait(coordinator);
     if (is_batch_overdue(coordinator)) {
         restart(coordinator, coordinator->local, TWOPC_OVERDUE);
         return;

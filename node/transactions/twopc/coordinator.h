@@ -29,6 +29,10 @@ struct coordinator {
     uint64_t participants, asked, voted, prepared;
     /* Participants that have read the clock, those that did so late, and those that were told when. */
     uint64_t timed, late, synchronized;
+    /* Participants that report their activity (enum twopc_activity), and those that wait. */
+    uint64_t reporting, waiting;
+    /* The participant for whose result the job last slept, if any, and since when. */
+    uint64_t awaited, awaited_ms;
     bool is_synchronizing;
     struct buf keys; /* Those of a command with parts, up to a limit. As head_restart.contended. */
     uint32_t databases; /* Those of its keys. */

@@ -177,6 +177,9 @@ void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
         } else if (participant->release_ms != 0 && twopc->core->now_ms >= participant->release_ms) {
             fail(participant, TWOPC_CONFLICT);
         } else {
+            participant->link.is_waiting = job_of(participant) != NULL
+                                               ? job_is_waiting(job_of(participant))
+                                               : participant->stage == STAGE_QUEUED;
             twopc_link_flush(&participant->link);
         }
     }

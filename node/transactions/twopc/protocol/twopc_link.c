@@ -98,6 +98,9 @@ static void send_chunk(struct twopc_link *link, uint64_t size)
                                     .offset = link->sent,
                                     .received = link->received};
     if (size > 0) message.data = slice_of(link->out.data + link->out_start, size);
+    link->has_reported_wait = link->is_waiting && size == 0;
+    if (message.type == TWOPC_RESULTS)
+        message.code = link->has_reported_wait ? TWOPC_WAITS : TWOPC_RUNS;
     link->is_direct = transmit(link->core, &message, link->is_direct);
     link->sent_ms = link->core->now_ms;
     if (is_unused(link)) link->heard_ms = link->first_sent_ms = link->sent_ms;
@@ -117,6 +120,7 @@ void twopc_link_flush(struct twopc_link *link)
         send_chunk(link, left < CHUNK_SIZE ? left : CHUNK_SIZE);
     }
     if (link->received - link->reported >= WINDOW_SIZE / 2 ||
+        (link->has_reported_wait && !link->is_waiting) ||
         (link->core->now_ms - link->sent_ms >= HEARTBEAT_MS && !is_unused(link)))
         send_chunk(link, 0);
 }

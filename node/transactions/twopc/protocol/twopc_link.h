@@ -12,7 +12,7 @@
 
 enum twopc_type {
     TWOPC_REQUEST = 1, /* The stream of operations (operation.h). */
-    TWOPC_RESULTS,     /* The stream of their results. */
+    TWOPC_RESULTS,     /* The stream of their results. The code is an enum twopc_activity. */
     TWOPC_PREPARED,    /* Its end: the intent is durable. */
     TWOPC_VALIDATED,   /* Its end: the locks were still held, and are released. */
     TWOPC_FAILED,      /* The code is an enum twopc_failure. */
@@ -31,6 +31,12 @@ enum twopc_failure {
     TWOPC_EXPIRED, /* A key expired. The next attempt must pause expiry (node/engine/jobs/job.h). */
     TWOPC_REJECTED, /* The data is an error for the client. */
     TWOPC_OVERDUE, /* A batch waits or reads for too long. Release 0.4 takes this for TWOPC_UNAVAILABLE. */
+};
+
+enum twopc_activity {
+    TWOPC_UNREPORTED, /* Releases up to 0.5 send only this, and ignore the others. */
+    TWOPC_RUNS,
+    TWOPC_WAITS, /* For a lock or for admission. */
 };
 
 struct twopc_message {
@@ -57,8 +63,9 @@ struct twopc_link {
     uint64_t leader; /* Of the peer's shard, as known when the link was opened. */
     /* The second is for the messages that leave nothing unsent. */
     enum twopc_type type, last_type;
-    bool is_direct; /* A stream keeps its route (bus.h) until that fails. */
-    bool is_corked; /* Small output is held back. */
+    bool is_direct;                     /* A stream keeps its route (bus.h) until that fails. */
+    bool is_corked;                     /* Small output is held back. */
+    bool is_waiting, has_reported_wait; /* Of a participant: its state, and the last one sent. */
     struct buf in, out;
     uint64_t in_start, out_start;
     uint64_t sent, acknowledged, received, reported; /* Stream offsets. */
@@ -71,7 +78,8 @@ struct twopc_link {
 void twopc_link_init(struct twopc_link *link, struct core *core, const struct intent_id *id,
                      struct bus_address peer, enum twopc_type type);
 void twopc_link_close(struct twopc_link *link);
-/* Sends what the window allows, or a heartbeat if one is due. */
+/* Sends what the window allows, or a heartbeat if one is due. Only a heartbeat reports a wait, so short waits cost
+ * no message. The end of a reported wait makes one due. */
 void twopc_link_flush(struct twopc_link *link);
 /* Ends the output with a message of @type. */
 void twopc_link_finish(struct twopc_link *link, enum twopc_type type);

@@ -1,0 +1,23 @@
+"""Bugs in the shedding of abandoned commands. The format is that of mutants.py."""
+
+ABANDON = "node/server/abandon.c"
+
+MUTANTS = [
+    ("shedding: a transaction across shards always counts as waiting", ABANDON,
+     "return !job_is_waiting(head->task.job);",
+     "return !job_is_waiting(head->task.job) && !job_is_distributed(head->task.job);",
+     ["scenarios abandon.running_write"]),
+    ("shedding: a reset rolls a running write back", ABANDON,
+     "if (!may_have_unfinished_write(session)) return false;", "if (may_have_unfinished_write(session)) return false;",
+     ["test_abandon running_write"]),
+    ("shedding: a write between two attempts counts as waiting", "node/engine/jobs/job.c",
+     "TASK_LOCKED ? 0 : HEAD_GRACE_COUNT;", "TASK_LOCKED;", ["test_abandon between_two"]),
+    ("shedding: compression counts as waiting", ABANDON,
+     " || prepare_is_running(head->prepare)", "", ["test_abandon large_value"]),
+    ("shedding: a lost conflict is ignored", ABANDON,
+     "if (head->task.orphan == HEAD_ORPHAN_LOST) return false;", "", ["scenarios abandon.write_that_loses"]),
+    ("shedding: a participant does not report its wait", "node/transactions/twopc/protocol/twopc_link.c",
+     "link->is_waiting && size == 0;", "false;", ["scenarios abandon."]),
+    ("shedding: a waiting write takes a parallel one with it", "node/sharding/router/router.c",
+     "return !has_parallel_write;", "return has_parallel_write || true;", ["scenarios abandon.key_order_finishes"]),
+]
