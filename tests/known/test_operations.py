@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Known issues of restarts, membership, encryption and diagnostics."""
 
+import secrets
 import shutil
 import signal
 from pathlib import Path
@@ -120,7 +121,7 @@ class UnauditedBackup(Case):
 
 
 class Encrypted(Case):
-    OLD, NEW = "1f" * 32, "2e" * 32
+    OLD, NEW = secrets.token_hex(32), secrets.token_hex(32)
 
     def setUp(self):
         self.key_file = self.directory() / "master.key"
@@ -143,6 +144,17 @@ class MemberWithoutKey(Encrypted):
         files = [path.name for path in Path(node.data).rglob("*") if path.is_file() and b"confidential" in path.read_bytes()]
         with expected_failure("Lists differ"):
             self.assertEqual(files, [])
+
+
+class PlaintextExport(Encrypted):
+    def test_kvctl_warns_or_refuses(self):
+        cluster, client = self.single(encryption_key_file=self.key_file)
+        client.call("SET", "key", "confidential")
+        path = self.directory() / "dump.rdb"
+        done = cluster.kvctl("export", path, stdin="", timeout=PATIENCE)
+        has_warned = "plaintext" in done.stdout + done.stderr
+        with expected_failure("unexpectedly found"):
+            self.assertNotIn(b"confidential", b"" if has_warned else path.read_bytes())
 
 
 class RetiredKey(Encrypted):
