@@ -330,9 +330,14 @@ static bool are_disks_reading(const struct mixed_anomaly *anomaly)
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
+static bool has_full_disk(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.has_full_disk;
+}
+
 static bool writes_to_full_disk(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->op->causes.has_full_disk && !is_read(anomaly->op);
+    return has_full_disk(anomaly) && !is_read(anomaly->op);
 }
 
 static bool has_full_index(const struct mixed_anomaly *anomaly)
