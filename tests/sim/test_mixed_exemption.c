@@ -246,6 +246,17 @@ TEST(mixed_exemption, once_works_in_a_transaction_of_one_shard)
     assert_true(is_error_excused(op, "ERR KV.ONCE inside a transaction"));
 }
 
+TEST(mixed_exemption, the_empty_key_may_be_in_another_shard)
+{
+    reset();
+    struct mixed_op *op = add("blpop $_ k 0", KEY_A, SHARD_0);
+    const struct mixed_part *once = add("kv.once client 1 incr k", KEY_A, SHARD_0)->parts;
+    const struct slice error = slice_text("ERR KV.ONCE inside a transaction");
+    op->wrapper = MIXED_MULTI;
+    op->part_count = 2;
+    assert_true(IS_EXEMPT(ERROR, .op = op, .part = once, .text = error));
+}
+
 TEST(mixed_exemption, the_locks_of_a_lost_shard_disconnect_only_workers)
 {
     reset();
