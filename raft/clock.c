@@ -57,16 +57,32 @@ uint64_t clock_estimate(const struct clock *clock, uint64_t now_ms)
     return now_ms + (uint64_t)offset_ms;
 }
 
+bool clock_is_reported(const struct clock *clock)
+{
+    return clock->has_offset[0] && !clock->is_resumed;
+}
+
 void clock_lead(struct clock *clock, uint64_t term, uint64_t stamp_ms, uint64_t now_ms,
                 uint64_t wall_ms)
 {
     uint64_t log_ms = clock_estimate(clock, now_ms);
     if (log_ms < stamp_ms) log_ms = stamp_ms;
-    const bool is_reported = clock->has_offset[0] && !clock->is_resumed;
+    const bool is_reported = clock_is_reported(clock);
     if (!is_reported && log_ms < wall_ms && wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;
     if (log_ms == 0) log_ms = 1;
     begin(clock, term, (int64_t)(log_ms - now_ms), now_ms);
     clock->leads = true;
+}
+
+void clock_lead_provisionally(struct clock *clock, uint64_t term, uint64_t log_ms, uint64_t now_ms)
+{
+    begin(clock, term, (int64_t)(log_ms - now_ms), now_ms);
+    clock->leads = clock->is_resumed = true;
+}
+
+void clock_confirm(struct clock *clock)
+{
+    clock->is_resumed = false;
 }
 
 void clock_follow(struct clock *clock)

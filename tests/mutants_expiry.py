@@ -1,4 +1,4 @@
-"""Ways for expiry to delete a key that a prepared transaction renews, in the format of mutants.py.
+"""Ways to expire a key too early or too late, in the format of mutants.py.
 
 Random seeds rarely meet an expiry while a wide lock is in flight, so those mutants are assigned to scenarios.
 """
@@ -8,6 +8,8 @@ IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;
 SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
 # expiry_sweep() has just scheduled its next run.
 IS_SWEEPING = "(shard->expiry.sweep_ms == shard->core->now_ms + shard->config->sweep_interval_ms)"
+READS = ["scenarios expired_reads"]
+DOWNTIME = ["scenarios downtime"]
 
 MUTANTS = [
     (
@@ -40,5 +42,96 @@ MUTANTS = [
         shard->intents.wide_in_flight.size = locks_size;
         /* The job's keys""",
         ["scenarios twopc_expiry.active_expiry_spares_a_key"],
+    ),
+    (
+        "expired reads: the read index uses no time",
+        "node/replication/readindex.c",
+        "    return overdue_exists_anywhere(core->shard, ask->log_ms) ? ask->log_ms : 0;",
+        "    return 0;",
+        READS,
+    ),
+    (
+        "expired reads: a search ignores overdue documents",
+        "node/search/search_access.c",
+        "    avoid_overdue(search);\n",
+        "",
+        READS,
+    ),
+    (
+        "expired reads: a range ignores overdue keys",
+        "node/engine/ranges/query.c",
+        "    if (awaits_expiry(query)) return query_wait_for_locks(query);\n",
+        "",
+        READS,
+    ),
+    (
+        "expired reads: a local range goes by the log",
+        "node/engine/ranges/query.c",
+        "is_recent ? core->shard->now.log_ms : 0;",
+        "0;",
+        READS,
+    ),
+    (
+        "expired reads: a follower serves overdue keys",
+        "node/server/core_dispatch.c",
+        "if (may_meet_overdue(shard, session, call))",
+        "if (false)",
+        READS,
+    ),
+    (
+        "expired reads: fields are never overdue",
+        "node/engine/overdue.c",
+        "if (scope->ignores_fields) return false;",
+        "return false;",
+        READS,
+    ),
+    (
+        "expired reads: a cut leaves overdue keys to the sweep",
+        "node/transactions/twopc/operation_run.c",
+        "        expiry_delete_until(shard, database, log_ms);\n",
+        "",
+        READS,
+    ),
+    (
+        "downtime: it is not counted",
+        "node/engine/run/downtime.c",
+        "shard->now.log_ms + downtime->duration_ms",
+        "shard->now.log_ms",
+        DOWNTIME,
+    ),
+    (
+        "downtime: the leader trusts its own clock",
+        "node/engine/wall_clock.c",
+        "if (clock->state == WALL_CLOCK_UNSUPPORTED) return wall_ms;",
+        "return wall_ms;",
+        DOWNTIME,
+    ),
+    (
+        "downtime: locks are not extended",
+        "node/engine/run/downtime.c",
+        "            add_exempt(downtime, space, info.key);\n",
+        "",
+        DOWNTIME,
+    ),
+    (
+        "downtime: the option is ignored",
+        "node/engine/run/downtime.c",
+        "shard->config->ttl_downtime == CONFIG_DOWNTIME_PAUSE ||",
+        "",
+        DOWNTIME,
+    ),
+    (
+        "downtime: commands do not wait for it",
+        "node/engine/run/shard_run.c",
+        "    if (shard->expiry.downtime != NULL) return false;\n",
+        "",
+        DOWNTIME,
+    ),
+    (
+        "downtime: participants do not wait for it",
+        "node/transactions/twopc/twopc.c",
+        "if (shard->expiry.downtime == NULL) participant_run_all",
+        "participant_run_all",
+        DOWNTIME,
     ),
 ]

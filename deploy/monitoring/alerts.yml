@@ -415,7 +415,7 @@ groups:
             the consumer is slower than the writers: have it watch fewer keys.
 
       - alert: FlashKVClocksApart
-        # One alert for the cluster: if the leader's clock is wrong, every other node reports skew.
+        # One alert for the cluster: several nodes may report the same skew.
         expr: |
           max by (flashkv_cluster) (abs(flashkv_clock_apart_seconds)) > 2
         for: 10m
@@ -424,9 +424,8 @@ groups:
           summary: Clock skew between hosts exceeds 2 seconds.
           description: Clocks in {{ $labels.flashkv_cluster }} differ by {{ $value | humanizeDuration }}.
           action: >-
-            Absolute expiry times (`EXPIREAT`, `EXAT`) follow the leader's clock. Relative TTLs and locks are not
-            affected. `kvctl status` shows the nodes whose clock differs from the leader's. If all of them differ, the
-            leader's clock is wrong. Synchronize the clocks with NTP.
+            Absolute expiry times (`EXPIREAT`, `EXAT`) and the measurement of downtime need a quorum of correct clocks.
+            `kvctl status` shows the nodes whose clock differs. Synchronize the clocks with NTP.
 
       - alert: FlashKVCertificateEndsSoon
         expr: |

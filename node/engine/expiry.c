@@ -1,6 +1,7 @@
 #include "node/engine/expiry.h"
 
 #include "node/engine/batch/batch.h"
+#include "node/engine/overdue.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "storage/offsets.h"
@@ -15,7 +16,6 @@
 #define SWEEP_LAG_MS 30000u
 #define SWEEP_IDLE_MS 100u /* The node is idle this long after the last command. */
 
-#define OFFSET_STEP_MS 50u     /* Smaller wall clock steps are ignored. */
 #define OFFSET_REPEAT_MS 1000u /* Minimum interval between offset changes. */
 /* Maximum age of the log's newest stamp while keys have an expiry. */
 #define QUIET_MS 60000u
@@ -120,13 +120,12 @@ static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
     return now_ms < expiry->active_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
 }
 
-/* The number of keys that expire by log time. They precede those that expire by the wall clock. */
-static uint64_t first_wall_rank(const struct keydir *keys)
+uint64_t expiry_rank_after(const struct keydir *keys, uint64_t expiry)
 {
     uint64_t low = 0;
     for (uint64_t high = keydir_expiring(keys); low < high;) {
         const uint64_t middle = (low + high) / 2;
-        if ((keydir_entry_expiry(keydir_expiring_at(keys, middle)) & EXPIRY_WALL) == 0) {
+        if (keydir_entry_expiry(keydir_expiring_at(keys, middle)) <= expiry) {
             low = middle + 1;
         } else {
             high = middle;
@@ -151,7 +150,8 @@ static bool sweep_from(struct shard *shard, uint16_t space, uint64_t *resume)
             delete_applied(shard, &expired);
             rank++;
         } else {
-            rank = (expiry_ms & EXPIRY_WALL) == 0 ? first_wall_rank(keys) : UINT64_MAX;
+            rank = (expiry_ms & EXPIRY_WALL) == 0 ? expiry_rank_after(keys, EXPIRY_WALL - 1)
+                                                  : UINT64_MAX;
         }
     }
     *resume = 0;
@@ -207,21 +207,38 @@ uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
 {
     struct batches *batches = &shard->batches;
     struct expired expired = expired_first(shard, shard->now);
-    if (expired.entry == NULL) return 0;
+    const bool has_overdue = overdue_exists_anywhere(shard, shard->now.log_ms);
+    if (expired.entry == NULL && !has_overdue) return 0;
+
     /* A batch in flight may be the one that records the expiry. */
     const uint64_t newest = batches->open->number - 1;
-    const bool is_stamped = shard->now.log_ms <= store_last_stamp(shard->store);
-    for (uint32_t i = 0; !is_stamped && shard_may_delete(shard) && batches_open_empty(batches);
-         i++) {
-        if (expired.entry == NULL || i == keys_max) break;
+    const uint64_t stamp_ms = store_last_stamp(shard->store);
+    const bool must_log = shard->now.log_ms > stamp_ms && shard_may_delete(shard);
+    const bool is_paused = shard->jobs.paused_ms != 0;
+    for (uint32_t i = 0; must_log && expired.entry != NULL && i < keys_max; i++) {
+        /* One stamp covers all keys, unless a job holds it back. */
+        if (is_paused ? shard_is_full(shard) : !batches_open_empty(batches)) break;
         delete_applied(shard, &expired);
         expired_next(shard, &expired);
     }
-    /* Inactive keys cannot be deleted, but any entry records the time. */
-    if (shard->ownership != NULL && !is_stamped && shard_may_delete(shard) &&
-        batches_open_empty(batches) && (expired.entry != NULL || ownership_is_paused(shard)))
+
+    /* Fields, and locked or inactive keys, cannot be deleted here, but any entry records the time. */
+    if (must_log && has_overdue && batches_open_empty(batches) &&
+        jobs_stamp_ms(&shard->jobs, shard->now) > stamp_ms)
         log_offset(shard, shard->expiry.offset_ms);
     return newest + (batches_open_empty(batches) ? 0 : 1);
+}
+
+void expiry_delete_until(struct shard *shard, uint32_t database, uint64_t log_ms)
+{
+    const uint32_t spaces = swept_spaces(shard) & 1u << space_of_keys(database);
+    struct expired expired = expired_first_in(shard, moment_of(log_ms, shard->expiry.offset_ms),
+                                              spaces);
+    for (uint32_t i = 0; expired.entry != NULL && i < SWEEP_EFFECTS_MAX; i++) {
+        if (shard_is_full(shard) || !shard_may_delete(shard)) return;
+        delete_applied(shard, &expired);
+        expired_next(shard, &expired);
+    }
 }
 
 /* ---- time in the log ------------------------------------------------------------------------- */
@@ -272,34 +289,19 @@ COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
     shard->expiry.is_logged = keydir_find(store_keys(shard->store), key) != NULL;
     shard->expiry.noted_ms = 0;
     shard->expiry.sweep_ms = now_ms;
-}
-
-static bool is_restored(const struct shard *shard)
-{
-    const struct slice key = slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE);
-    return keydir_find(store_keys(shard->store), key) != NULL;
-}
-
-COLD uint64_t expiry_restored_ms(const struct shard *shard, uint64_t wall_ms)
-{
-    const int64_t log_ms = (int64_t)wall_ms - shard->expiry.offset_ms;
-    return log_ms > 0 && is_restored(shard) ? (uint64_t)log_ms : 0;
-}
-
-COLD void expiry_end_restore(struct shard *shard)
-{
-    if (!is_restored(shard) || !shard_ready(shard) || !shard_may_delete(shard)) return;
-    shard_drop_own(shard, slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE));
+    wall_clock_reset(&shard->expiry.wall_clock, now_ms);
 }
 
 void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
     struct expiry *expiry = &shard->expiry;
-    const int64_t offset_ms = (int64_t)wall_ms - (int64_t)shard->now.log_ms;
+    const uint64_t agreed_ms = wall_clock_agreed(&expiry->wall_clock, shard->now.wall_ms, now_ms,
+                                                 wall_ms);
+    const int64_t offset_ms = (int64_t)agreed_ms - (int64_t)shard->now.log_ms;
     const int64_t moved_ms = offset_ms - expiry->offset_ms;
     const bool is_due = expiry->noted_ms == 0 || now_ms - expiry->noted_ms >= OFFSET_REPEAT_MS;
-    const bool is_moved = is_due && (moved_ms > (int64_t)OFFSET_STEP_MS ||
-                                     moved_ms < -(int64_t)OFFSET_STEP_MS);
+    const bool is_moved = is_due &&
+                          (moved_ms > WALL_CLOCK_STEP_MS || moved_ms < -WALL_CLOCK_STEP_MS);
     const bool is_expiring = spaces_have_expiry(store_spaces(shard->store));
     const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
                                              store_last_stamp(shard->store) + QUIET_MS;

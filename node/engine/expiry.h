@@ -13,6 +13,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/engine/wall_clock.h"
+
+struct downtime;
+struct keydir;
 struct shard;
 
 struct expiry {
@@ -24,15 +28,15 @@ struct expiry {
     uint16_t swept_space;         /* Space in which the last run stopped. */
     uint64_t swept_command_count; /* Number of commands evaluated before the last run. */
     uint64_t active_ms;           /* When that number was last seen to grow. */
+    /* The leader's log time at a recent read index, if keys may have been overdue then (overdue.h); otherwise 0. */
+    uint64_t overdue_ms;
+    /* Not NULL: this new leader's time is provisional, so nothing may be executed (node/engine/run/downtime.h). */
+    struct downtime *downtime;
+    struct wall_clock wall_clock;
 };
 
 /* Call when this node becomes leader, once the entries of earlier leaders are applied. */
 void expiry_become_leader(struct shard *shard, uint64_t now_ms);
-/* In a restored cluster whose clock has yet to catch up (OFFSETS_RESTORED_KEY), returns the log time that corresponds
- * to @wall_ms. Otherwise returns 0. */
-uint64_t expiry_restored_ms(const struct shard *shard, uint64_t wall_ms);
-/* New leader: logs that the clock has caught up. If it cannot write now, the next leader does. */
-void expiry_end_restore(struct shard *shard);
 /* Leader, before evaluating commands: logs the time if necessary. */
 void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
 /* Leader, before the open batch or a single value becomes an entry: if this is the first entry with an expiry, logs
@@ -41,8 +45,12 @@ void expiry_mark(struct shard *shard, bool is_alone);
 /* Leader, after evaluating commands and from expiry.sweep_ms on: deletes expired keys in bounded batches. */
 void expiry_sweep(struct shard *shard, uint64_t now_ms);
 /* Leader: logs the current time. After the returned batch (0: already now), every key that has expired by now has
- * also expired according to the log. Examines at most @keys_max keys. */
+ * also expired according to the log, and so has every field, unless it is overdue. Examines at most @keys_max keys. */
 uint64_t expiry_log(struct shard *shard, uint32_t keys_max);
+/* Leader: deletes a batch of the keys in the stored @database that had expired by @log_ms. */
+void expiry_delete_until(struct shard *shard, uint32_t database, uint64_t log_ms);
+/* Returns the rank, among the expiring @keys, of the first whose stored expiry is above @expiry. */
+uint64_t expiry_rank_after(const struct keydir *keys, uint64_t expiry);
 /* Time since the oldest undeleted key expired; 0 if there is none. */
 uint64_t expiry_lag(const struct shard *shard);
 uint64_t expiry_deadline(const struct shard *shard, uint64_t now_ms);

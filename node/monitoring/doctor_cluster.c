@@ -453,12 +453,11 @@ static void check_clock(struct core *core)
                (count == 1 && strcmp(core->identity->name, other) < 0)) {
         return;
     }
-    doctor_observe(
-        core, DOCTOR_CLOCK, FINDING_WARNING, NULL, 0, advice,
-        "The member's clock is %s %s that of %s. While the leader's clock is wrong, keys "
-        "with an absolute expiry time (EXAT, EXPIREAT) expire too early or too late.",
-        finding_time_text(skew_ms + 500, time), is_behind ? "behind" : "ahead of",
-        skewed_count > 1 ? "the others" : other);
+    doctor_observe(core, DOCTOR_CLOCK, FINDING_WARNING, NULL, 0, advice,
+                   "The member's clock is %s %s that of %s. If most clocks are wrong, keys "
+                   "with an absolute expiry time (EXAT, EXPIREAT) expire too early or too late.",
+                   finding_time_text(skew_ms + 500, time), is_behind ? "behind" : "ahead of",
+                   skewed_count > 1 ? "the others" : other);
 }
 
 void doctor_check_cluster(struct core *core)

@@ -129,6 +129,7 @@ enum err ping_receive(struct core *core, const struct wire_frame *frame)
     if (peer == NULL) return OK;
     struct ping_row *row = &core->pings->rows[peer - core->peers->list];
     const uint64_t number = get_u64(frame->body.data);
+    if ((number & WALL_CLOCK_REQUEST) != 0) return wall_clock_receive(core->shard, frame);
     const bool flag = (get_u32(frame->body.data + 8) & FLAG) != 0;
     if (frame->type == WIRE_PING) {
         (void)send(core, peer, WIRE_PONG, number, flag && forwards_nothing_to(core, frame->from));

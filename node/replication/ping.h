@@ -3,6 +3,8 @@
  *   PING   0 u64 number   8 u32 flags: 1, the sender stops
  *   PONG   0 u64 the number of the PING   8 u32 flags: 1, the sender forwards nothing to the receiver
  *
+ * A number with its top bit set belongs to node/engine/wall_clock.h.
+ *
  * These frames use the same queues and event loop as all others, so the round trip equals that of Raft messages. */
 #ifndef KV_REPLICATION_PING_H
 #define KV_REPLICATION_PING_H

@@ -1,6 +1,7 @@
 #include "node/replication/readindex.h"
 
 #include "node/engine/cluster_version.h"
+#include "node/engine/overdue.h"
 #include "node/engine/shard.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/leader.h"
@@ -12,6 +13,8 @@
 
 #define ASK_SIZE 8u
 #define TELL_SIZE 24u
+#define TIMED_TELL_SIZE 32u
+#define ASK_WANTS_TIME (UINT64_C(1) << 63)
 #define RETRY_MS 10u          /* after a node said that it does not lead */
 #define EXPIRED_LOOK_MAX 100u /* keys looked at for one whose delete can be proposed */
 
@@ -26,7 +29,15 @@ bool readindex_can_apply(const struct core *core)
 
 bool readindex_is_spared(const struct core *core)
 {
-    return core->config->reads == CONFIG_READS_LOCAL && readindex_can_apply(core);
+    return core->config->reads == CONFIG_READS_LOCAL && readindex_can_apply(core) &&
+           core->shard->expiry.downtime == NULL;
+}
+
+bool readindex_is_leader_full(const struct core *core)
+{
+    const struct peer *leader = leader_peer(core);
+    return leader != NULL ? leader->nospace
+                          : core->shard->was_ready && !shard_may_delete(core->shard);
 }
 
 uint64_t readindex_want(struct core *core)
@@ -81,27 +92,36 @@ static bool is_leading(const struct core *core)
            replica_term(shard->replica) == shard->term;
 }
 
-/* What a node that asks now waits for. */
-static void begin(struct core *core, uint64_t *read, uint64_t *batch)
+/* Starts the work for @ask if necessary, and returns true once it is done. This must run within an iteration: when a
+ * frame arrives, shard.now is still the time of the previous one. */
+static bool is_settled(struct core *core, struct readindex_ask *ask)
 {
     struct shard *shard = core->shard;
-    *read = replica_read_request(shard->replica);
-    *batch = expiry_log(shard, EXPIRED_LOOK_MAX);
+    if (shard->expiry.downtime != NULL) return false;
+    if (ask->log_ms == 0) {
+        ask->log_ms = shard->now.log_ms;
+        ask->batch = expiry_log(shard, EXPIRED_LOOK_MAX);
+    }
+    return replica_read_confirmed(shard->replica) >= ask->read &&
+           shard->batches.retired_number >= ask->batch;
 }
 
-static bool is_settled(const struct core *core, uint64_t read, uint64_t batch)
+static uint64_t overdue_ms_of(struct core *core, const struct readindex_ask *ask)
 {
-    const struct shard *shard = core->shard;
-    return replica_read_confirmed(shard->replica) >= read && shard->batches.retired_number >= batch;
+    return overdue_exists_anywhere(core->shard, ask->log_ms) ? ask->log_ms : 0;
 }
 
-static bool tell(struct core *core, struct peer *peer, uint64_t number, uint64_t index, bool is_ok)
+/* @index 0: this node does not lead. */
+static bool tell(struct core *core, struct peer *peer, uint64_t number, uint64_t index,
+                 uint64_t overdue_ms)
 {
-    uint8_t body[TELL_SIZE] = {0};
+    uint8_t body[TIMED_TELL_SIZE] = {0};
     put_u64(body, number);
     put_u64(body + 8, index);
-    body[16] = is_ok ? 1 : 0;
-    return peer_send(core->peers, peer, WIRE_READ_TELL, slice_of(body, sizeof body));
+    body[16] = index != 0;
+    put_u64(body + TELL_SIZE, overdue_ms);
+    const uint64_t size = (number & ASK_WANTS_TIME) != 0 ? TIMED_TELL_SIZE : TELL_SIZE;
+    return peer_send(core->peers, peer, WIRE_READ_TELL, slice_of(body, size));
 }
 
 /* Everything that was acknowledged when the question came was applied here before. */
@@ -113,7 +133,7 @@ static NOINLINE void answer(struct core *core)
     for (uint32_t i = 0; i < core->peers->count; i++) {
         struct readindex_ask *ask = &reads->asks[i];
         if (ask->number == 0) continue;
-        if (is_valid && !is_settled(core, ask->read, ask->batch)) {
+        if (is_valid && !is_settled(core, ask)) {
             reads->has_asks = true;
             continue;
         }
@@ -121,7 +141,8 @@ static NOINLINE void answer(struct core *core)
         /* It waits until it has applied that much. */
         const uint64_t id = core->peers->list[i].identity.node_id;
         if (is_valid) replica_tell_committed(core->shard->replica, id);
-        (void)tell(core, &core->peers->list[i], ask->number, index, is_valid);
+        (void)tell(core, &core->peers->list[i], ask->number, index,
+                   is_valid ? overdue_ms_of(core, ask) : 0);
         *ask = (struct readindex_ask){0};
     }
 }
@@ -135,15 +156,15 @@ static enum err take_ask(struct core *core, const struct wire_frame *frame)
     if (number == 0) return ERR_CORRUPT;
     if (peer == NULL) return OK;
     if (!is_leading(core)) {
-        (void)tell(core, peer, number, 0, false);
+        (void)tell(core, peer, number, 0, 0);
         return OK;
     }
     if (reads->asks_term != core->shard->term) answer(core); /* Those of another term: no. */
     reads->asks_term = core->shard->term;
     struct readindex_ask *ask = &reads->asks[peer - core->peers->list];
-    ask->number = number;
+    *ask = (struct readindex_ask){.number = number,
+                                  .read = replica_read_request(core->shard->replica)};
     reads->has_asks = true;
-    begin(core, &ask->read, &ask->batch);
     return OK;
 }
 
@@ -159,24 +180,32 @@ static void ask(struct core *core)
         reads->node = core->identity->node_id;
         reads->term = core->shard->term;
         reads->round_count++;
-        begin(core, &reads->read, &reads->batch);
+        reads->own = (struct readindex_ask){.read = replica_read_request(core->shard->replica)};
+        (void)is_settled(core, &reads->own); /* advance() acts on the result. */
         return;
     }
     const struct peer *leader = leader_peer(core);
     if (leader == NULL) return;
-    const uint64_t first = core->identity->incarnation << 32;
+    const uint64_t first = ASK_WANTS_TIME | core->identity->incarnation << 32;
     reads->number = reads->number < first ? first + 1 : reads->number + 1;
     put_u64(body, reads->number);
     struct peer *peer = peers_find(core->peers, leader->identity.node_id);
     if (!peer_send(core->peers, peer, WIRE_READ_ASK, slice_of(body, sizeof body))) return;
     reads->node = leader->identity.node_id;
     reads->asked_ms = core->now_ms;
+    reads->asked_log_ms = clock_is_reported(replica_clock(core->shard->replica))
+                              ? core->shard->now.log_ms
+                              : 0;
     reads->round_count++;
 }
 
-static void settle(struct core *core, uint64_t index)
+static void settle(struct core *core, uint64_t index, uint64_t overdue_ms)
 {
     struct readindex *reads = core->readindex;
+    /* Until this index is applied, the reads of earlier rounds still need their time. */
+    if (overdue_ms != 0 || store_applied_index(core->shard->store) >= index)
+        core->shard->expiry.overdue_ms = overdue_ms;
+
     reads->confirmed = reads->launched;
     if (index > reads->index) reads->index = index;
     reads->is_in_flight = false;
@@ -186,7 +215,9 @@ static enum err take_tell(struct core *core, const struct wire_frame *frame)
 {
     struct readindex *reads = core->readindex;
     const uint8_t *at = frame->body.data;
-    if (frame->body.size != TELL_SIZE || at[16] > 1) return ERR_CORRUPT;
+    const bool has_time = frame->body.size == TIMED_TELL_SIZE;
+    if ((frame->body.size != TELL_SIZE && !has_time) || at[16] > 1) return ERR_CORRUPT;
+    if (has_time && get_u64(at + TELL_SIZE) > CLOCK_LOG_MAX) return ERR_CORRUPT;
     for (uint32_t i = 17; i < TELL_SIZE; i++) {
         if (at[i] != 0) return ERR_CORRUPT;
     }
@@ -194,7 +225,7 @@ static enum err take_tell(struct core *core, const struct wire_frame *frame)
     if (!reads->is_in_flight || reads->node != frame->from) return OK;
     if (get_u64(at) != reads->number || reads->retry_ms != 0) return OK;
     if (at[16] == 1) {
-        settle(core, get_u64(at + 8));
+        settle(core, get_u64(at + 8), has_time ? get_u64(at + TELL_SIZE) : reads->asked_log_ms);
     } else {
         reads->retry_ms = core->now_ms + RETRY_MS;
     }
@@ -222,8 +253,8 @@ static NOINLINE void advance(struct core *core)
     if (reads->is_in_flight && is_stale(core)) {
         ask(core);
     } else if (reads->is_in_flight && reads->node == core->identity->node_id &&
-               is_settled(core, reads->read, reads->batch)) {
-        settle(core, store_applied_index(core->shard->store));
+               is_settled(core, &reads->own)) {
+        settle(core, store_applied_index(core->shard->store), overdue_ms_of(core, &reads->own));
     }
     if (reads->is_in_flight && core->now_ms - reads->began_ms >= core->config->park_ms) {
         reads->failed = reads->launched;

@@ -9,6 +9,7 @@
  *
  *   READ_ASK    0 u64 number
  *   READ_TELL   0 u64 number (of the question)   8 u64 index   16 u8 1: that is it, 0: not leading, 7 zeros
+ *               24 u64 the leader's log time if keys are overdue, else 0; only if the number has its top bit set
  *
  * The number names a question for ever: its upper half is the incarnation of who asks, so an answer to a process of
  * before is never taken for one to this process. Of one node only the newest question is answered.
@@ -16,7 +17,7 @@
  * Time. On the leader a key is gone when its clock says so; here it is gone when the log says so: once it is deleted,
  * or by the stamp and the offset of the entries that are applied (storage/format/moment.h). So that both agree, the
  * leader answers only when what its clock says is gone is gone by the log, too: an entry is proposed for that if need
- * be. */
+ * be. If that is impossible, the keys are overdue (node/engine/overdue.h), and expiry.overdue_ms receives its time. */
 #ifndef KV_REPLICATION_READINDEX_H
 #define KV_REPLICATION_READINDEX_H
 
@@ -44,6 +45,7 @@ struct readindex_ask {
     uint64_t number; /* 0: nothing */
     uint64_t read;   /* Read round that must be confirmed, */
     uint64_t batch;  /* and batch that must be applied; 0: none. */
+    uint64_t log_ms; /* When that batch was chosen; 0: not yet. */
 };
 
 /* All zero to begin with. */
@@ -60,8 +62,9 @@ struct readindex {
     uint64_t number;   /* Of the newest question to another node. */
     uint64_t asked_ms; /* When it was sent. */
     uint64_t retry_ms; /* That node does not lead: not before; 0: it has not said so. */
-    uint64_t read;     /* Ourselves: as in readindex_ask, */
-    uint64_t batch;
+    /* The estimated log time at asked_ms. It replaces the time that a leader of release 0.5 omits. */
+    uint64_t asked_log_ms;
+    struct readindex_ask own;             /* What this node waits for as the leader, */
     uint64_t term;                        /* in this term. */
     struct readindex_ask asks[PEERS_MAX]; /* Of each peer, in the order of struct peers. */
     bool has_asks;                        /* False: none of them is open. */
@@ -73,6 +76,8 @@ struct readindex {
 bool readindex_can_apply(const struct core *core);
 /* No read waits: clients are content with what is applied here (option reads), and that is whole. */
 bool readindex_is_spared(const struct core *core);
+/* True if the leader's disk is full, so that the log may never record an expiry. */
+bool readindex_is_leader_full(const struct core *core);
 /* A ticket, never 0, for a read that arrives now. */
 uint64_t readindex_want(struct core *core);
 /* OK: *@index is what must be applied here before the read may be evaluated. Keep it: a later call may give a later

@@ -20,9 +20,11 @@ void skew_describe(const struct core *core, char *text, uint64_t size)
     const struct skew *skew = core->skew;
     text[0] = 0;
     if (skew->since_ms == 0 || core->now_ms < skew->since_ms + GRACE_MS) return;
-    (void)snprintf(text, size, "its clock is %" PRIu64 " s %s that of the leader, %s",
+    const bool leads = core->shard->was_ready;
+    (void)snprintf(text, size, "its clock is %" PRIu64 " s %s that of the %s%s",
                    (skew->apart_ms + 500) / 1000, skew->is_behind ? "behind" : "ahead of",
-                   peers_name(core->peers, replica_leader(core->shard->replica)));
+                   leads ? "other members" : "leader, ",
+                   leads ? "" : peers_name(core->peers, replica_leader(core->shard->replica)));
 }
 
 void skew_turn(struct core *core)
@@ -33,7 +35,7 @@ void skew_turn(struct core *core)
     skew->look_ms = core->now_ms + INTERVAL_MS;
     const uint64_t local_ms = core->wall_ms;
     const bool has_leader = core->stage == CORE_RUNNING && core->shard->replica != NULL &&
-                            leader_peer(core) != NULL;
+                            (leader_peer(core) != NULL || core->shard->was_ready);
     const uint64_t cluster_ms = has_leader ? core->shard->now.wall_ms : local_ms;
     skew->is_behind = local_ms < cluster_ms;
     skew->apart_ms = skew->is_behind ? cluster_ms - local_ms : local_ms - cluster_ms;
@@ -50,7 +52,7 @@ void skew_turn(struct core *core)
         return;
     skew->is_logged = true;
     logger_write(core, CONFIG_WARN, "clocks_apart",
-                 "this node: %s: correct the wrong clock (NTP), or keys with an absolute expiry "
-                 "time (EXAT, PXAT, EXPIREAT) expire too early or too late",
+                 "this node: %s: correct the wrong clock (NTP): if most clocks are wrong, keys "
+                 "expire too early or too late",
                  text);
 }

@@ -1,8 +1,7 @@
-/* skew.h - detects clock skew between this node and the leader.
+/* skew.h - detects clock skew between this node and the cluster.
  *
- * A follower compares its wall clock with the cluster clock, which is the leader's, and logs a warning if they
- * differ for long. While the node with the wrong clock leads, keys with an absolute expiry time expire too early or
- * too late. */
+ * A node compares its wall clock with the replicated one (node/engine/wall_clock.h), and logs a warning if they differ
+ * for long. */
 #ifndef KV_REPLICATION_SKEW_H
 #define KV_REPLICATION_SKEW_H
 
@@ -14,7 +13,7 @@
 struct core;
 
 struct skew {
-    uint64_t apart_ms; /* distance from the leader's clock; 0 on the leader or without one */
+    uint64_t apart_ms; /* distance from the replicated clock; 0 without a leader */
     bool is_behind;
     uint64_t since_ms; /* skewed since (monotonic); 0: the clocks agree within the network delay */
     uint64_t look_ms;  /* time of the next check */

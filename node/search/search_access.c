@@ -3,6 +3,7 @@
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/overdue.h"
 #include "node/engine/shard.h"
 #include "node/search/search.h"
 #include "storage/store_past.h"
@@ -140,10 +141,23 @@ static void pin_for_snapshot(struct search *search)
     }
 }
 
+/* Only the leader knows whether an overdue document will be renewed. */
+static void avoid_overdue(const struct search *search)
+{
+    struct eval *eval = search->eval;
+    const uint64_t log_ms = eval->shard->expiry.overdue_ms;
+    if (!eval->is_local || eval->shard->snapshot != NULL || log_ms <= eval->gone.log_ms) return;
+
+    const struct overdue_scope scope = {.database = eval->database,
+                                        .prefix = find_running(search)->scope.prefix};
+    if (overdue_exists(eval->shard, log_ms, &scope)) search_require_leader(eval);
+}
+
 void search_acquire(struct search *search)
 {
     struct eval *eval = search->eval;
     search_await_build(search);
+    avoid_overdue(search);
     if (job_reads_snapshot(job_of(eval))) {
         if (eval->shard->snapshot == NULL) open_snapshot(search);
         if (has_locked_keys(search)) restart(eval);

@@ -15,6 +15,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
 #include "node/engine/eviction/eviction.h"
+#include "node/engine/overdue.h"
 #include "node/engine/ranges/query.h"
 #include "node/engine/run/shard_run.h"
 #include "node/engine/slots/ownership.h"
@@ -84,7 +85,7 @@ static NOINLINE enum where where_follower(struct core *core, const struct sessio
 {
     const struct peer *leader = leader_peer(core);
     state.reads_old = readindex_is_spared(core);
-    state.reads_here = session->is_readonly &&
+    state.reads_here = session->is_readonly && !session->head.task.needs_leader &&
                        (session->mode == CLIENT_MODE_CLUSTER || session->redirects);
     if (session->head.task.is_long) state.reads_old = state.reads_here = false;
     state.searches_here = command->plan == PLAN_SEARCH && can_search(core, &session->head);
@@ -158,6 +159,26 @@ static enum readindex_state read_state(struct core *core, const struct shard *sh
     return state;
 }
 
+/* A search examines only the keys of its index, in search_acquire(). */
+static bool may_meet_overdue(struct shard *shard, const struct session *session,
+                             const struct call *call)
+{
+    const struct overdue_scope scope = {
+        .database = store_databases(shard->store)[session->database]};
+    return !traits_is_search(call->command) &&
+           overdue_exists(shard, shard->expiry.overdue_ms, &scope);
+}
+
+/* Queries and the leader know the keys that a command reads, and wait only for those. */
+static COLD enum core_result avoid_overdue(struct shard *shard, struct session *session,
+                                           const struct call *call)
+{
+    if (call->command->query == QUERY_POINT)
+        return done_if(query_run(shard, session, call->command, call->args, call->count));
+    session->head.task.needs_leader = shard->core->more = true;
+    return CORE_LATER;
+}
+
 /* Reads the applied state. With @is_indexed, waits for the read index first. */
 static NOINLINE enum core_result run_applied(struct shard *shard, struct session *session,
                                              const struct call *call, bool is_indexed)
@@ -170,6 +191,7 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
             leader_peer(shard->core) == NULL)
             return core_park(shard->core, session, call);
         if (state == READINDEX_FAILED) return core_fail(session, READINDEX_FAILED_TEXT);
+        if (may_meet_overdue(shard, session, call)) return avoid_overdue(shard, session, call);
     }
     if (shard_evaluate_local(shard, session, call->command, call->args, call->count, is_indexed))
         return CORE_DONE;

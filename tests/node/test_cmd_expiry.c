@@ -218,13 +218,14 @@ TEST(cmd_expiry, both_kinds_can_be_compared_and_keep_their_kind)
     fixture_close(&fixture);
 }
 
-TEST(cmd_expiry, after_a_start_time_goes_on_where_the_log_was)
+TEST(cmd_expiry, after_a_start_only_locks_resume_where_the_log_was)
 {
     struct fixture fixture;
     fixture_open(&fixture);
     const uint64_t noon = fixture.wall_ms + HOUR;
     set_at(&fixture, "absolute", noon);
     SAYS("SET relative v PX 3600000", "+OK\r\n");
+    EXPECT_TRUE(number(&fixture, "KV.LOCK lock 3600000 me", 0) > 0);
     fixture_run(&fixture, 150000); /* Nobody writes, and yet the log says the time. */
     fixture_stop(&fixture);
     fixture.now_ms = 5;
@@ -232,7 +233,8 @@ TEST(cmd_expiry, after_a_start_time_goes_on_where_the_log_was)
     fixture_start(&fixture);
     EXPECT_EQ(number(&fixture, "PEXPIRETIME absolute", 0), (int64_t)noon);
     expect_near(number(&fixture, "PTTL absolute", 0), (int64_t)(noon - fixture.wall_ms));
-    const int64_t left = number(&fixture, "PTTL relative", 0);
+    expect_near(number(&fixture, "PTTL relative", 0), (int64_t)(noon - fixture.wall_ms));
+    const int64_t left = number(&fixture, "PTTL lock", 0);
     EXPECT_TRUE(left > HOUR - 150000);
     EXPECT_TRUE(left <= HOUR - 150000 + 61000);
     fixture_close(&fixture);

@@ -2,6 +2,7 @@
 
 #include "node/server/config/config.h"
 #include "node/server/config/config_memory.h"
+#include "node/server/config/config_networks.h"
 #include "node/server/config/config_share.h"
 #include "storage/base/bytes.h"
 

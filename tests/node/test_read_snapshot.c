@@ -325,7 +325,7 @@ static void begin_with_documents(void)
 TEST(read_snapshot, a_search_finds_no_expired_document_while_a_script_pauses_expiry)
 {
     begin_with_documents();
-    repeat(6, "c('pexpire', " LONG_KEY ", 100)");
+    repeat(550, "c('pexpire', " LONG_KEY ", 100)");
     shard()->expiry.sweep_ms = UINT64_MAX;
     fixture_client(&fixture, 2)->session->head.task.pauses_expiry = true;
     begin_long(2, FOR_EVER);
@@ -338,8 +338,8 @@ TEST(read_snapshot, a_search_finds_no_expired_document_while_a_script_pauses_exp
     EXPECT_NE(shard()->jobs.paused_ms, 0);
     EXPECT_TEXT(ask("script kill"), "+OK ");
     EXPECT_BEGINS(answer(2), "-ERR");
-    EXPECT_TEXT(answer(READER), "*1 :594 ");
-    end_with_fallbacks(1); /* Without the sweep, each attempt deletes only one key. */
+    EXPECT_TEXT(answer(READER), "*1 :50 ");
+    end_with_fallbacks(1); /* Without the sweep, each attempt deletes only 100 keys. */
 }
 
 static void change_documents(void)

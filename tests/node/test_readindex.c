@@ -189,6 +189,9 @@ TEST(readindex, malformed_frames_are_corrupt)
     EXPECT_EQ(receive(core, WIRE_READ_ASK, 12345, body, 8), OK); /* of nobody we know */
     EXPECT_EQ(receive(core, WIRE_READ_TELL, from, body, 23), ERR_CORRUPT);
     EXPECT_EQ(receive(core, WIRE_READ_TELL, from, body, 25), ERR_CORRUPT);
+    EXPECT_EQ(receive(core, WIRE_READ_TELL, from, body, 32), OK);
+    put_u64(body + 24, CLOCK_LOG_MAX + 1);
+    EXPECT_EQ(receive(core, WIRE_READ_TELL, from, body, 32), ERR_CORRUPT);
     EXPECT_EQ(tell(core, from, 1, 5, 2), ERR_CORRUPT);
     EXPECT_EQ(tell(core, from, 1, 0, 1), ERR_CORRUPT); /* an index of nothing */
     EXPECT_EQ(tell(core, from, 1, 0, 0), OK);
@@ -214,7 +217,7 @@ TEST(readindex, only_the_answer_to_the_newest_question_counts)
     const uint64_t ticket = readindex_want(core);
     trio_run(&trio, 5);
     const uint64_t number = core->readindex->number;
-    EXPECT_TRUE(number >> 32 == core->identity->incarnation);
+    EXPECT_TRUE((number & INT64_MAX) >> 32 == core->identity->incarnation);
     EXPECT_EQ(tell(core, other, number, 999, 1), OK);
     EXPECT_EQ(tell(core, leader, number - 1, 999, 1), OK);
     EXPECT_EQ(tell(core, leader, number + 1, 999, 1), OK);
@@ -258,6 +261,7 @@ TEST(readindex, who_does_not_lead_says_so_at_once)
         if (frame.type != WIRE_READ_TELL) continue;
         EXPECT_EQ(get_u64(frame.body.data), 77);
         EXPECT_EQ(frame.body.data[16], 0);
+        EXPECT_EQ(frame.body.size, 24); /* Release 0.5 accepts no other. */
         told++;
     }
     EXPECT_EQ(told, 1);

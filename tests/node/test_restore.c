@@ -299,10 +299,11 @@ TEST(restore, the_time_since_the_backup_counts_against_ttls_unless_they_resume)
         EXPECT_EQ(restore_to(&target, 1, resumes), OK);
         f.wall_ms += 1000000;
         switch_to(&target, "new");
-        for (int start = 0; start < 2; start++) { /* Later downtime does not count. */
-            EXPECT_TEXT(fixture_say(&f, "EXISTS token"), resumes ? ":1\r\n" : ":0\r\n");
+        for (int start = 0; start < 2; start++) { /* Later downtime counts in any case. */
+            EXPECT_TEXT(fixture_say(&f, "EXISTS token"),
+                        resumes && start == 0 ? ":1\r\n" : ":0\r\n");
             const uint64_t ttl = strtoull(fixture_say(&f, "TTL session") + 1, NULL, 10);
-            EXPECT_EQ((ttl + 50) / 100, resumes ? 50 : 40);
+            EXPECT_EQ((ttl + 50) / 100, (resumes ? 50 : 40) - 10 * start);
             stop_node();
             f.wall_ms += 1000000;
             fixture_start(&f);

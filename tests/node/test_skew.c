@@ -12,7 +12,7 @@ static const char *health(struct trio *trio, int at)
     return status.health;
 }
 
-TEST(skew, a_clock_that_is_wrong_for_long_is_told_by_whoever_does_not_lead)
+TEST(skew, a_clock_that_is_wrong_for_long_is_reported_by_its_node)
 {
     struct trio trio;
     trio_open(&trio);
@@ -28,9 +28,9 @@ TEST(skew, a_clock_that_is_wrong_for_long_is_told_by_whoever_does_not_lead)
 
     trio.members[0].ahead_ms = HOUR_MS;
     trio_run(&trio, 13000);
-    EXPECT_TEXT(health(&trio, 0), "ok");
-    EXPECT_TEXT(health(&trio, 1), "its clock is 3600 s behind that of the leader, a");
-    EXPECT_TEXT(health(&trio, 2), "its clock is 3600 s behind that of the leader, a");
+    EXPECT_TEXT(health(&trio, 0), "its clock is 3600 s ahead of that of the other members");
+    EXPECT_TEXT(health(&trio, 1), "ok");
+    EXPECT_TEXT(health(&trio, 2), "ok");
     trio_close(&trio);
 }
 

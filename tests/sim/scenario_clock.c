@@ -155,23 +155,3 @@ TEST(clock, f31_a_leader_that_was_away_while_nobody_wrote_knows_the_time)
         scenario_end(sim);
     }
 }
-
-TEST(clock, after_a_start_of_all_nodes_a_time_to_live_goes_on_and_a_time_of_day_is_right)
-{
-    char line[96];
-    struct sim *sim = scenario_begin(3, 3, 58);
-    const uint64_t noon = sim_right_ms(sim) + 20000;
-    set_expiring(sim, 10000);
-    (void)snprintf(line, sizeof line, "SET noon 1 PXAT %llu", (unsigned long long)noon);
-    EXPECT_TEXT(scenario_ask(sim, NOBODY, line), "+OK\r\n");
-    for (uint32_t i = 0; i < 3; i++) sim_crash(sim, i, true);
-    sim_run_for(sim, 15000); /* Longer than k may live, but nobody was there. */
-    for (uint32_t i = 0; i < 3; i++) EXPECT_TRUE(sim_start(sim, i));
-    EXPECT_EQ(scenario_get(sim, NOBODY, "k"), 1);
-    EXPECT_EQ(scenario_get(sim, NOBODY, "noon"), 1);
-    sim_run_for(sim, noon - sim_right_ms(sim) + 200);
-    EXPECT_EQ(scenario_get(sim, NOBODY, "noon"), UINT64_MAX);
-    sim_run_for(sim, 8000);
-    EXPECT_EQ(scenario_get(sim, NOBODY, "k"), UINT64_MAX);
-    scenario_end(sim);
-}

@@ -3,6 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/engine/shard.h"
+#include "node/server/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
@@ -38,13 +40,6 @@ static void step_in(struct sim *sim, struct sim_life *life, uint64_t ms)
                  ++life->step);
 }
 
-static uint64_t starts_of(const struct sim *sim)
-{
-    uint64_t starts = 0;
-    for (uint32_t i = 0; i < sim->node_count; i++) starts += sim->nodes[i].life;
-    return starts;
-}
-
 /* ---- wall clocks ---------------------------------------------------------------------------------------- */
 
 void sim_lives_clocks(struct sim *sim)
@@ -59,7 +54,22 @@ void sim_lives_clocks(struct sim *sim)
         sim->lives.ahead[slot % SIM_LIVES_SLOTS].slot = slot;
         if (ahead_ms < *low) *low = ahead_ms;
         if (ahead_ms > *high) *high = ahead_ms;
+        sim_downtime_note_clock(&sim->lives.downtime, i, ahead_ms);
     }
+}
+
+void sim_lives_event(const struct sim_node *node, const char *event)
+{
+    struct sim *sim = node->sim;
+    struct replica_member members[PEERS_MAX + 1];
+    if (!slice_has_prefix(slice_text(event), slice_text("downtime_"))) return;
+
+    uint32_t voter_count = 0;
+    const uint32_t count = replica_members(node->core->shard->replica, members, PEERS_MAX + 1);
+    for (uint32_t i = 0; i < count; i++) voter_count += members[i].is_voter;
+    sim_lives_clocks(sim);
+    sim_downtime_note_restart(&sim->lives.downtime, sim->now / SIM_MS, voter_count,
+                              strcmp(event, "downtime_counted") != 0);
 }
 
 /* The least and the most that a wall clock was ahead since @since, and some time before. */
@@ -91,7 +101,6 @@ static void ask(struct sim *sim, struct sim_life *life)
         const bool by_wall = is_by_wall(sim, life);
         life->serial++;
         life->called = sim->now;
-        life->starts = starts_of(sim);
         life->left = 50 + below(sim, below(sim, 4) == 0 ? 6000 : 1200);
         if (by_wall) life->left += sim_right_ms(sim);
         size = snprintf(line, sizeof line, "SET lives%u:%" PRIu64 " x %s %" PRIu64 "\r\n",
@@ -125,6 +134,7 @@ static void judge_gone(struct sim *sim, const struct sim_life *life)
     } else {
         /* Both ends are rounded. */
         left_ms = (int64_t)life->left - (int64_t)((sim->now - life->called) / SIM_MS) - 2;
+        left_ms -= sim_downtime_early_ms(&sim->lives.downtime, life->called / SIM_MS);
     }
     if (left_ms > 0) fail(sim, life, "gone", left_ms);
 }
@@ -134,9 +144,6 @@ static void judge_there(struct sim *sim, const struct sim_life *life)
     int64_t low_ms = 0;
     int64_t high_ms = 0;
     int64_t over_ms = 0;
-    /* With every change of the members there may be fewer who know the time. */
-    const uint32_t spare = sim->members.is_on ? 0 : (sim->node_count - 1) / 2;
-    if (starts_of(sim) - life->starts > spare) return;
     if (is_by_wall(sim, life)) {
         const int64_t back_ms = (int64_t)((sim->now - life->asked) / SIM_MS);
         extremes(sim, life->called, &low_ms, &high_ms);
@@ -145,6 +152,7 @@ static void judge_there(struct sim *sim, const struct sim_life *life)
     } else if (life->asked > life->answered) {
         over_ms = (int64_t)((life->asked - life->answered) / SIM_MS) - (int64_t)life->left;
     }
+    over_ms -= sim_downtime_late_ms(&sim->lives.downtime, life->called / SIM_MS);
     if (over_ms > (int64_t)SIM_LIVES_LATE_MS) fail(sim, life, "there", over_ms);
 }
 

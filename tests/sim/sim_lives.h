@@ -4,8 +4,8 @@
  * its key through any node until the key expires. The replies must satisfy these rules:
  *
  *   - A key with a TTL exists until the TTL has elapsed since the request, and is gone SIM_LIVES_LATE_MS after the TTL
- *     has elapsed since the reply, regardless of wall clocks. The key may expire later only if enough nodes restarted
- *     meanwhile that no remaining node may know the time.
+ *     has elapsed since the reply, regardless of wall clocks. Only a restart of a quorum widens these bounds
+ *     (sim_downtime.h).
  *   - A key with an absolute expiry may be gone once any wall clock may have reached that time, and must be gone
  *     SIM_LIVES_LATE_MS after all wall clocks have reached it.
  *
@@ -18,9 +18,11 @@
 
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
+#include "tests/sim/sim_downtime.h"
 
 struct sim;
 struct sim_conn;
+struct sim_node;
 
 #define SIM_LIVES_CLIENTS 4u
 #define SIM_LIVES_LATE_MS 1000u
@@ -35,8 +37,7 @@ struct sim_life {
     uint64_t left;   /* ms to live, or the time of day in ms */
     uint64_t called; /* when it was asked to be set, in the sim's time, */
     uint64_t answered;
-    uint64_t asked;  /* and the last question about it */
-    uint64_t starts; /* of nodes, before it was set */
+    uint64_t asked; /* and the last question about it */
     struct buf in;
 };
 
@@ -49,7 +50,8 @@ struct sim_lives {
         uint64_t slot;
         int64_t low_ms, high_ms;
     } ahead[SIM_LIVES_SLOTS];
-    uint64_t done[2]; /* lives that were seen to their end, by kind */
+    uint64_t done[2];             /* lives that were seen to their end, by kind */
+    struct sim_downtime downtime; /* Maintained in every run. */
 };
 
 void sim_lives_init(struct sim *sim); /* after the nodes */
@@ -60,5 +62,7 @@ void sim_lives_bytes(struct sim *sim, uint32_t client, struct slice bytes);
 void sim_lives_lost(struct sim *sim, uint32_t client);
 /* Before and after wall clocks are changed. */
 void sim_lives_clocks(struct sim *sim);
+/* Call when @node logs @event. */
+void sim_lives_event(const struct sim_node *node, const char *event);
 
 #endif

@@ -384,6 +384,27 @@ TEST(mixed_exemption, a_wrong_clock_excuses_only_its_error_and_only_for_absolute
     assert_false(IS_EXEMPT(UNEQUAL_TTLS, .ms = error_ms));
 }
 
+TEST(mixed_exemption, downtime_excuses_a_ttl_only_if_it_could_not_be_measured)
+{
+    struct sim_downtime *downtime = &sim.lives.downtime;
+    reset();
+    mixed.features.has_faults = true;
+    sim_downtime_note_clock(downtime, 0, 20000);
+    sim_downtime_note_restart(downtime, NOW_MS, 3, false);
+    assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 5000));
+    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 5000));
+
+    sim_downtime_note_restart(downtime, NOW_MS, 3, true);
+    assert_true(IS_EXEMPT(LATE_EXPIRY, .ms = 10000));
+    assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 15000));
+    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 5000));
+
+    sim_downtime_note_restart(downtime, NOW_MS, 1, false);
+    assert_true(IS_EXEMPT(EARLY_TTL, .ms = 20000));
+    assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 5000, .set_ms = NOW_MS));
+    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 5000, .set_ms = NOW_MS));
+}
+
 TEST(mixed_exemption, ttls_are_exact_under_one_leader)
 {
     reset();

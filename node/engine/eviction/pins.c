@@ -29,6 +29,11 @@ static bool is_needed(const struct eval *eval)
     return eval->shard->eviction.policies[eval->database] > BUDGET_NOEVICTION;
 }
 
+bool pins_is_pin(struct slice key)
+{
+    return slice_has_prefix(key, slice_of(PREFIX, PREFIX_SIZE));
+}
+
 uint64_t pins_count(const struct shard *shard)
 {
     const struct keydir *keys = store_keys(shard->store);

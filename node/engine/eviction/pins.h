@@ -1,4 +1,4 @@
-/* pins.h - protects the keys of KV.LOCK from eviction.
+/* pins.h - protects the keys of KV.LOCK from eviction, and from downtime (node/engine/run/downtime.h).
  *
  * A lock is an ordinary key, so a reserved key without a value marks it. This pin expires together with the lock:
  *
@@ -36,6 +36,7 @@ void pins_remove(struct eval *eval, struct slice key);
 void pins_drop(struct shard *shard, uint32_t database, struct slice key);
 /* Returns the expiry of the applied pin of @key, else that of its database, else 0. */
 uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct slice key);
+bool pins_is_pin(struct slice key);
 uint64_t pins_count(const struct shard *shard); /* Applied pins. */
 /* True if the expiring string @key, with @item, may be a lock. Includes the effects in flight. */
 bool pins_has(const struct shard *shard, uint32_t database, struct slice key,

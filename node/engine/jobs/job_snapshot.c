@@ -91,6 +91,8 @@ void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot)
     job->eval.is_local = true;
     job->eval.now = shard->now;
     job->eval.gone = snapshot->time;
+    /* On a full disk, expiry_log() has not recorded the time. */
+    if (!job->is_local && !shard_may_delete(shard)) job->eval.gone = shard->now;
 }
 
 void job_snapshot_renew(const struct job *job)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/overdue.h"
 #include "node/engine/ranges/query_inner.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
@@ -120,6 +121,20 @@ static enum query_result wait_for_intents(struct query *query, struct eval *eval
     return QUERY_MORE;
 }
 
+static bool awaits_expiry(struct query *query)
+{
+    const struct overdue_scope scope = {.database = query->database,
+                                        .from = buf_slice(&query->from),
+                                        .end = buf_slice(&query->to),
+                                        .pattern = buf_slice(&query->pattern),
+                                        .ignores_fields = query->kind == QUERY_KEYS};
+    if (!overdue_exists(query->core->shard, query->overdue_ms, &scope)) return false;
+    if (!readindex_is_leader_full(query->core)) return true;
+
+    query->expired_ms = query->overdue_ms;
+    return false;
+}
+
 static enum query_result choose_revision(struct query *query, struct eval *eval)
 {
     if (query->part != NULL) return use_token(query, eval);
@@ -137,10 +152,12 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
         eval->core->more = eval->waits = true;
         return QUERY_MORE;
     }
+    query->database = eval->database;
+    if (awaits_expiry(query)) return query_wait_for_locks(query);
+
     query->ownership_version = ownership_version(eval->shard, eval->selected);
     query->revisions = ownership_revisions(eval->shard, eval->selected, eval->database, key);
     const uint64_t newest = store_newest_revision(eval->shard->store) + query->revisions.offset;
-    query->database = eval->database;
     query->has_subkeys = false;
     query->revision = query->options.has_at ? query->options.at : newest;
     if (query->revision > newest) {
@@ -166,6 +183,12 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
                                                  : readindex_ready(core, &session->head.read);
     if (state == READINDEX_WAITS) return QUERY_MORE;
     if (state == READINDEX_FAILED) return query_error(eval, READINDEX_FAILED_TEXT);
+
+    /* A read of the past goes by the time of its revision. */
+    if (query->part == NULL && !query->options.has_at && query->kind != QUERY_HISTORY) {
+        query->overdue_ms = is_recent ? 0 : core->shard->expiry.overdue_ms;
+        query->expired_ms = is_recent ? core->shard->now.log_ms : 0;
+    }
     return choose_revision(query, eval);
 }
 
@@ -189,7 +212,7 @@ enum query_result query_wait_for_locks(struct query *query)
     return QUERY_AGAIN;
 }
 
-/* Any leader completes the roll forward, so only the lack of one ends the wait early. */
+/* Any leader completes the roll forward and logs expiries, so only the lack of one ends the wait early. */
 static enum query_result wait_for_unlock(struct query *query, struct eval *eval)
 {
     const struct core *core = eval->core;
@@ -198,7 +221,7 @@ static enum query_result wait_for_unlock(struct query *query, struct eval *eval)
         query->stage = QUERY_WAIT;
         return QUERY_AGAIN;
     }
-    if (!query_is_locked(query)) return choose_revision(query, eval);
+    if (!query_is_locked(query) && !awaits_expiry(query)) return choose_revision(query, eval);
     if (replica_leader(core->shard->replica) != 0) query->since_ms = core->now_ms;
     if (core->now_ms - query->since_ms <= core->config->park_ms) return QUERY_MORE;
     return query_error(eval, READINDEX_FAILED_TEXT);
@@ -690,6 +713,9 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
     }
     if (err == ERR_AGAIN) return QUERY_MORE;
     if (err != OK) return handle_read_error(query, eval, err);
+    if (query->expired_ms > query->past->keys.now.log_ms && !space_has_elements(query->past->space))
+        query->past->keys.now = moment_of(query->expired_ms,
+                                          store_offset(eval->shard->store, query->revision));
     query->has_sent = false;
     const enum query_result result = query->has_subkeys
                                          ? query_subkeys_window(query, eval, budget, &err)

@@ -15,6 +15,7 @@
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/memory/memory_check.h"
 #include "node/engine/run/backups.h"
+#include "node/engine/run/downtime.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
@@ -108,6 +109,7 @@ enum err shard_bootstrap(struct shard *shard, const struct replica_member *membe
 static COLD void forget_leading(struct shard *shard)
 {
     if (shard->ownership != NULL) ownership_step_down(shard);
+    downtime_close(shard);
     jobs_close(shard);
     distributed_close(&shard->distributed);
     intents_close(&shard->intents);
@@ -184,8 +186,9 @@ static void tell_time(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool is_known = clock->term > 0 && !clock->is_resumed &&
                           (leader == NULL || leader->level >= WIRE_LEVEL_CLOCK);
     if (is_known) return;
-    const uint64_t restored_ms = expiry_restored_ms(shard, wall_ms);
-    if (restored_ms > log_ms) shard->now.log_ms = restored_ms;
+    const uint64_t estimate_ms = clock_is_reported(clock) ? 0
+                                                          : downtime_estimate_ms(shard, wall_ms);
+    if (estimate_ms > log_ms) shard->now.log_ms = estimate_ms;
     shard->now.wall_ms = wall_ms;
 }
 
@@ -209,10 +212,8 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
         cluster_version_become_leader(shard);
         intents_inherit_promises(shard);
         eviction_refresh(shard);
-        clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
-                   shard->expiry.is_logged ? expiry_restored_ms(shard, wall_ms) : wall_ms);
+        downtime_become_leader(shard, term, now_ms, wall_ms);
         tell_time(shard, now_ms, wall_ms);
-        expiry_end_restore(shard);
     }
     shard->term = term;
     shard_log_leader(shard);
@@ -253,7 +254,10 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     /* A new leader must know the locks of a large transaction before it deletes anything. */
     if (shard->jobs.roll_forward != NULL || store_has_commit_record(shard->store))
         roll_forward_refresh(shard);
-    if (shard->was_ready) expiry_begin(shard, now_ms, wall_ms);
+    if (wall_clock_is_due(&shard->expiry.wall_clock, now_ms, wall_ms))
+        wall_clock_turn(shard, now_ms, wall_ms);
+    if (shard->expiry.downtime != NULL) downtime_turn(shard, now_ms, wall_ms);
+    if (shard->was_ready && shard->expiry.downtime == NULL) expiry_begin(shard, now_ms, wall_ms);
     work_begin_iteration(&shard->work);
     if (shard->memory.is_defragmenting) memory_defrag(shard, now_ms);
     if (shard->was_ready)
@@ -483,6 +487,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
                     const struct slice *args, uint32_t count)
 {
     struct batches *batches = &shard->batches;
+    if (shard->expiry.downtime != NULL) return false;
     if ((command->flags & CMD_APPLIED) != 0) choose_applied_batch(shard, &session->head);
     /* It writes what the next one of its kind has to see, though both came together. */
     const bool is_own = (command->flags & CMD_APPLIED) != 0 && (command->flags & CMD_WRITE) != 0;
@@ -635,6 +640,11 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     /* As in shard_end(): while leadership is being handed over nothing is swept. */
     const uint64_t expiry = shard_ready(shard) ? expiry_deadline(shard, now_ms) : UINT64_MAX;
     if (expiry < deadline) deadline = expiry;
+    const struct wall_clock *wall_clock = &shard->expiry.wall_clock;
+    if (wall_clock->is_unsettled && wall_clock->due_ms < deadline)
+        deadline = wall_clock->due_ms > now_ms ? wall_clock->due_ms : now_ms;
+    if (shard->expiry.downtime != NULL && downtime_deadline(now_ms) < deadline)
+        deadline = downtime_deadline(now_ms);
     const uint64_t gc = shard_ready(shard) ? gc_deadline(shard) : UINT64_MAX;
     if (gc < deadline) deadline = gc > now_ms ? gc : now_ms;
     if (shard->block_writer.has_work && shard_ready(shard)) {

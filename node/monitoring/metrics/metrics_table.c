@@ -598,7 +598,7 @@ static const struct metric raft[] = {
                    "first used. Once it is 2 or higher, a node that does not support the current "
                    "version is rejected.")},
     {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, MODULE(skew, apart_ms),
-           .help = "Clock skew between this host and the leader's.",
+           .help = "Clock skew between this host and the cluster.",
            .act = "Above 2 seconds, synchronize the clocks with NTP")},
     {GAUGE(.info = "raft_refused_by", .metric = "refused_by", NODE(refused_by),
            .help = "Nodes that reject this node's connections.",

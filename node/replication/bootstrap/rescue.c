@@ -145,11 +145,26 @@ enum err rescue_mark(struct rescue *rescue, uint64_t random, char *message)
     return describe_write(identity_save(rescue->disk, identity), message);
 }
 
+/* A membership that is alone in its term marks a restore that resumes TTLs (node/engine/run/downtime.c). */
+static enum err append_barrier(struct store *store)
+{
+    struct buf bytes = {0};
+    record_encode(&(struct record){.index = store_last_index(store) + 1,
+                                   .term = store_term(store),
+                                   .stamp_ms = store_last_stamp(store),
+                                   .type = RECORD_BARRIER},
+                  &bytes);
+    store_append(store, buf_slice(&bytes));
+    buf_close(&bytes);
+    return store_flush_wait(store);
+}
+
 enum err rescue_run(struct rescue *rescue, uint64_t random, char *message)
 {
     struct identity *identity = &rescue->identity;
     enum err err = rescue_mark(rescue, random, message);
     if (err == OK) err = restore_members(rescue->store, identity->members, 1);
+    if (err == OK) err = append_barrier(rescue->store);
     if (err == OK) {
         store_close(rescue->store);
         rescue->store = NULL;

@@ -231,6 +231,7 @@ enum err restore_commit(struct restore *restore, bool resumes_ttls, char *messag
 {
     const struct identity *identity = &restore->identity;
     enum err err = restore_members(restore->store, identity->members, identity->member_count);
+    /* Otherwise the membership must stay the only entry of its term (node/engine/run/downtime.c). */
     if (err == OK && !resumes_ttls) err = append_restored_key(restore->store);
     if (err != OK) {
         return err_say(err, message,

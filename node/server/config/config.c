@@ -5,6 +5,7 @@
 
 #include "node/server/config/config_inner.h"
 #include "node/server/config/config_memory.h"
+#include "node/server/config/config_networks.h"
 #include "node/server/config/config_share.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"

@@ -37,6 +37,7 @@ struct config_member {
 };
 
 enum config_reads { CONFIG_READS_QUORUM, CONFIG_READS_LOCAL, CONFIG_READS_LEASE };
+enum config_ttl_downtime { CONFIG_DOWNTIME_COUNT, CONFIG_DOWNTIME_PAUSE };
 enum config_pipeline_order { CONFIG_ORDER_CONNECTION, CONFIG_ORDER_KEY };
 enum config_autopilot { CONFIG_AUTOPILOT_ON, CONFIG_AUTOPILOT_OFF };
 enum config_certify { CONFIG_CERTIFY_NO, CONFIG_CERTIFY_OPTIONAL, CONFIG_CERTIFY_YES };
@@ -127,6 +128,7 @@ struct config {
     uint64_t busy_change_count;
     uint64_t retention_size;
     uint64_t flush_grace_ms;
+    enum config_ttl_downtime ttl_downtime;
     uint64_t ship_rate;
     uint64_t compaction_rate;
     uint64_t segment_size; /* segment-size, default 32mb */
@@ -225,10 +227,6 @@ enum err config_related(const struct config *config, char *message);
 void config_take_live(struct config *config, const struct config *fresh);
 /* Appends the names of the other options in which @fresh differs, with commas between them. */
 void config_waiting(const struct config *config, const struct config *fresh, struct buf *names);
-
-/* internal-clients: false for a text that lists no networks; whether one of them has @address, a host:port. */
-bool config_networks_valid(struct slice text);
-bool config_networks_have(const char *networks, const char *address);
 
 /* Returns advice on the equivalent of the Redis or etcd option @name, or NULL if the name is unknown. If @by_beginning
  * is set, only known prefixes match; otherwise only whole names match. */

@@ -1,4 +1,5 @@
-/* config_networks.c - parses lists of networks such as 10.0.0.0/8,fd00::/8, and matches addresses against them. */
+#include "node/server/config/config_networks.h"
+
 #include <arpa/inet.h>
 #include <stdio.h>
 

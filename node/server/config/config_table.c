@@ -183,6 +183,10 @@ const struct row config_rows[] = {
          "output buffer limit of all clients together, at least twice output-limit; above it the "
          "slowest are disconnected",
          "1mb to 64gb", .min = MIB, .max = 64ull * 1024 * MIB),
+    ROW(ttl_downtime, KIND_WORD, "ttl-downtime", "count",
+        "count: TTLs keep running while the cluster is down, except those of KV.LOCK; pause: all "
+        "TTLs stop",
+        "count or pause", .words = {"count", "pause"}),
     LIVE(once_retention_ms, KIND_MS, "once-retention", "600000",
          "milliseconds that KV.ONCE remembers a client after its last command",
          "1000 to 2592000000", .min = 1000, .max = 2592000000u),

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/server/config/config_networks.h"
 #include "node/server/session/session.h"
 #include "node/server/util/context.h"
 

@@ -7,6 +7,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/keys_in_flight.h"
 #include "node/engine/locks/lock_queue.h"
+#include "node/engine/overdue.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_filter.h"
@@ -325,6 +326,21 @@ static void confirm(const struct run *run)
     }
 }
 
+/* Readers of a cut go by the time in the log, which another job may hold back. The cut is retried instead of waiting,
+ * because its lock keeps expired fields from being deleted. */
+static void note_cut(const struct run *run, uint32_t database, uint64_t log_ms)
+{
+    struct shard *shard = run->job->shard;
+    const struct overdue_scope scope = {.database = database};
+    if (shard_may_delete(shard) && overdue_exists(shard, log_ms, &scope)) {
+        expiry_delete_until(shard, database, log_ms);
+        job_await_applied(run->job->job);
+        if (overdue_exists(shard, log_ms, &scope)) job_abort(run->job->job);
+    }
+    job_exit_if_aborted(run->job->job);
+    indexer_note_cut(shard->core, database);
+}
+
 static void lock_databases(const struct run *run)
 {
     struct job *job = run->job->job;
@@ -353,6 +369,7 @@ static void lock_databases(const struct run *run)
             job_observe_all(job, stored);
     }
     job_exit_if_aborted(job);
+    const uint64_t log_ms = run->job->gone.log_ms;
     /* A reader of this revision goes by the time in the log. The next line waits for the batch. A job's pause of
      * expiry does not protect its keys from the job itself. */
     if (!shard_is_full(shard))
@@ -366,7 +383,7 @@ static void lock_databases(const struct run *run)
                                              (1u << run->whole.database | databases_in_use(shard)));
     }
     if (run->operation->data.size > 0 && locked != 0)
-        indexer_note_cut(shard->core, (uint32_t)__builtin_ctz(locked));
+        note_cut(run, (uint32_t)__builtin_ctz(locked), log_ms);
     resp_put_array(run->reply, 3);
     resp_put_int(run->reply, slot_count);
     resp_put_int(run->reply, (int64_t)store_newest_revision(shard->store));
@@ -417,6 +434,7 @@ static int time_flags(const struct eval *job)
 
 void operation_run(struct write_set *write_set, const struct operation *operation, struct buf *out)
 {
+    CHECK(write_set->job->shard->expiry.downtime == NULL);
     struct run run = {.write_set = write_set,
                       .job = write_set->job,
                       .operation = operation,

@@ -175,7 +175,8 @@ static NOINLINE void serve(struct twopc *twopc)
         coordinator_tick_all(twopc, 0);
         participant_tick_all(twopc, 0);
     }
-    participant_run_all(twopc);
+    /* New participants need the time. Those of earlier terms must be resolved before it is set. */
+    if (shard->expiry.downtime == NULL) participant_run_all(twopc);
     participant_resolve_all(twopc);
     decisions_turn(twopc);
     twopc->contacted = 0;

@@ -36,16 +36,18 @@ static bool may_end_by(const struct mixed *mixed, const struct mixed_timer *time
     const int64_t early_ms = (int64_t)(set_ms + timer->ms) - time_ms;
     return early_ms <= 0 ||
            MIXED_IS_EXEMPT(mixed, is_absolute ? ANOMALY_EARLY_DEADLINE : ANOMALY_EARLY_TTL,
-                           .ms = early_ms);
+                           .set_ms = set_ms, .ms = early_ms);
 }
 
 static bool may_last_until(const struct mixed *mixed, const struct mixed_timer *timer,
                            int64_t time_ms, bool is_absolute)
 {
-    const uint64_t set_ms = timer->unit == 'a' ? 0 : mixed_op_at(mixed, timer->op)->committed_ms;
+    const struct mixed_op *op = mixed_op_at(mixed, timer->op);
+    const uint64_t set_ms = timer->unit == 'a' ? 0 : op->committed_ms;
     const int64_t late_ms = time_ms - (int64_t)(set_ms + timer->ms);
     return late_ms <= 0 ||
-           MIXED_IS_EXEMPT(mixed, ANOMALY_LATE_EXPIRY, .ms = late_ms, .is_absolute = is_absolute);
+           MIXED_IS_EXEMPT(mixed, ANOMALY_LATE_EXPIRY, .set_ms = op->sent_ms, .keys = op->keys,
+                           .ms = late_ms, .is_absolute = is_absolute);
 }
 
 bool mixed_compare_is_due(const struct mixed *mixed, int64_t ttl_ms, uint64_t time_ms)
@@ -69,6 +71,18 @@ uint64_t mixed_compare_due_keys(struct mixed *mixed, uint64_t keys, uint64_t tim
             due |= UINT64_C(1) << key;
     }
     return due;
+}
+
+uint64_t mixed_compare_overdue_keys(struct mixed *mixed, uint64_t keys, uint64_t time_ms)
+{
+    uint64_t overdue = 0;
+    for (; keys != 0; keys &= keys - 1) {
+        const uint32_t key = (uint32_t)__builtin_ctzll(keys);
+        const struct mixed_timer *timer = timer_of(mixed, find(mixed, key).ttl_ms);
+        if (timer != NULL && !may_last_until(mixed, timer, (int64_t)time_ms, timer->unit == 'a'))
+            overdue |= UINT64_C(1) << key;
+    }
+    return overdue;
 }
 
 bool mixed_compare_expire_field(struct mixed *mixed, const struct mixed_event *event)

@@ -593,10 +593,44 @@ static bool is_slightly_late(const struct mixed_anomaly *anomaly)
     return may_change_leader ? anomaly->ms <= LATE_MS : is_within_drift(anomaly);
 }
 
-static bool is_within_downtime(const struct mixed_anomaly *anomaly)
+static const struct sim_downtime *downtime_of(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->mixed->features.has_faults &&
-           anomaly->ms <= (int64_t)mixed_now_ms(anomaly->mixed);
+    return &anomaly->mixed->sim->lives.downtime;
+}
+
+static bool is_downtime_overrated(const struct mixed_anomaly *anomaly)
+{
+    const int64_t early_ms = sim_downtime_early_ms(downtime_of(anomaly), anomaly->set_ms);
+    return early_ms > 0 && anomaly->ms <= early_ms + drift_ms(anomaly);
+}
+
+/* Adds the errors that apply without downtime. */
+static bool is_extended_by(const struct mixed_anomaly *anomaly, int64_t extension_ms)
+{
+    const int64_t error_ms = anomaly->is_absolute ? mixed_cause_clock_error_ms(anomaly->mixed) : 0;
+    return extension_ms > 0 && anomaly->ms <= extension_ms + LATE_MS + error_ms;
+}
+
+static bool is_downtime_underrated(const struct mixed_anomaly *anomaly)
+{
+    return is_extended_by(anomaly, sim_downtime_late_ms(downtime_of(anomaly), anomaly->set_ms));
+}
+
+static bool is_paused_lock(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed *mixed = anomaly->mixed;
+    if (!is_extended_by(anomaly, sim_downtime_pause_ms(downtime_of(anomaly), anomaly->set_ms)))
+        return false;
+
+    for (uint32_t i = 0; i < mixed_form_timer_count(mixed); i++) {
+        const struct mixed_timer *timer = mixed_form_timer(mixed, i);
+        if (timer->unit != 'o' || timer->op >= mixed_op_count(mixed)) continue;
+        const struct mixed_op *lock = mixed_op_at(mixed, timer->op);
+        if ((lock->keys & anomaly->keys) != 0 &&
+            lock->committed_ms < downtime_of(anomaly)->resumed_ms)
+            return true;
+    }
+    return false;
 }
 
 static uint32_t shard_of_first_key(const struct mixed *mixed, const struct mixed_op *op)

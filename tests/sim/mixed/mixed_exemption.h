@@ -30,9 +30,9 @@ enum mixed_anomaly_kind {
     ANOMALY_EARLY_MESSAGE,  /* or its write. */
     ANOMALY_NO_SNAPSHOT,    /* A scan combines several states. part. */
     ANOMALY_WRONG_SCAN,     /* A read fits no combination of states. */
-    ANOMALY_EARLY_TTL,      /* ms: by how much. */
+    ANOMALY_EARLY_TTL,      /* ms: by how much. set_ms. */
     ANOMALY_EARLY_DEADLINE, /* The same for an absolute time. */
-    ANOMALY_LATE_EXPIRY,    /* The same for both, in the other direction. is_absolute. */
+    ANOMALY_LATE_EXPIRY,    /* The same for both, in the other direction. is_absolute, keys. */
     ANOMALY_UNEQUAL_TTLS,   /* Equal TTLs of one transaction end ms apart. */
     /* A script's TIME precedes that of `earlier` by ms, and both have changed keys. Without op, they share a shard. */
     ANOMALY_TIME_GOES_BACK,
@@ -45,6 +45,7 @@ struct mixed_anomaly {
     struct slice text;
     uint64_t keys, position;
     int64_t ms;
+    uint64_t set_ms;  /* When the command that set the TTL was sent. */
     bool is_absolute; /* The wall clock was used to set or to report the expiry. */
     uint64_t end_at;  /* In microseconds. */
     /* A checker does not set this. */

@@ -339,6 +339,8 @@ bool mixed_compare_expire_field(struct mixed *mixed, const struct mixed_event *e
 bool mixed_compare_is_due(const struct mixed *mixed, int64_t ttl_ms, uint64_t time_ms);
 /* Returns those of @keys that exist and whose TTL may have run out at @time_ms. */
 uint64_t mixed_compare_due_keys(struct mixed *mixed, uint64_t keys, uint64_t time_ms);
+/* Those that must have expired. */
+uint64_t mixed_compare_overdue_keys(struct mixed *mixed, uint64_t keys, uint64_t time_ms);
 
 /* ---- mixed_oracle.c -------------------------------------------------------------------------- */
 

@@ -264,11 +264,27 @@ static struct mixed_comparison with_expiries(const struct oracle *oracle, uint64
     return (struct mixed_comparison){.expiries = events + position, .expiries_end = events + end};
 }
 
+/* True if the reply to @op needs a key whose TTL had ended before @op was sent. */
+static bool shows_overdue_key(struct oracle *oracle, struct mixed_op *op, uint64_t expired,
+                              struct mixed_comparison comparison)
+{
+    if (is_scan_of_shards(oracle, op)) return false;
+    const uint64_t overdue = mixed_compare_overdue_keys(oracle->mixed, op->keys & ~expired,
+                                                        op->sent_ms);
+    if (overdue == 0) return false;
+
+    EACH_KEY(key, expired | overdue) delete (oracle, key);
+    const bool is_correct = mixed_compare_op(oracle->mixed, op, oracle->reply.nodes, &comparison);
+    mixed_reference_rollback(oracle->mixed->reference);
+    return !is_correct;
+}
+
 /* Tries the read @op as if the keys @expired were gone. Returns true if that places it for good. */
 static bool try_without(struct oracle *oracle, struct mixed_op *op, uint64_t expired,
                         struct mixed_comparison comparison)
 {
     struct mixed_reference *reference = oracle->mixed->reference;
+    if (shows_overdue_key(oracle, op, expired, comparison)) return false;
     EACH_KEY(key, expired) delete (oracle, key);
     const bool is_correct = mixed_compare_op(oracle->mixed, op, oracle->reply.nodes, &comparison) &&
                             is_unchanged(oracle, op, expired | comparison.expired,

@@ -1,0 +1,328 @@
+#include "node/engine/run/downtime.h"
+
+#include <inttypes.h>
+
+#include "node/engine/eviction/pins.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/once_timed.h"
+#include "node/engine/view.h"
+#include "node/server/util/context.h"
+#include "node/server/util/logger.h"
+#include "storage/base/mem.h"
+#include "storage/offsets.h"
+
+#define AGREEMENT_MS 250 /* Clocks that are further apart need another voter to decide. */
+#define WAIT_MS_MIN 1500u
+#define RETRY_MS 10u
+#define SLICE_KEYS 8192u
+#define ENTRY_EFFECTS_MAX 16384u
+
+enum policy {
+    POLICY_COUNT,
+    POLICY_PAUSE,
+    POLICY_RESTORE, /* No key is exempt. */
+};
+
+enum stage { STAGE_MEASURE, STAGE_LIST_INTERNAL, STAGE_LIST_LOCKS, STAGE_EXTEND, STAGE_COMMIT };
+
+struct downtime {
+    enum policy policy;
+    enum stage stage;
+    uint64_t begun_ms;
+    uint64_t duration_ms;
+    uint64_t batch; /* It must be applied before the next step. */
+    /* The search for locks has covered the expiries up to `listed_ms` in `database`. */
+    uint32_t database;
+    uint64_t listed_ms;
+    uint64_t last_pin_ms; /* No lock expires later. */
+    struct buf exempt;    /* For each key: its u16 space and its sized name. */
+    uint64_t extended_size;
+};
+
+/* ---- policy ---------------------------------------------------------------------------------- */
+
+static struct slice restored_key(void)
+{
+    return slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE);
+}
+
+/* Only a restore with --resume-ttls writes a membership that is the only entry of its term. Its first leader then
+ * logs a wall clock offset. */
+static bool is_resumed_restore(const struct shard *shard)
+{
+    struct store *store = shard->store;
+    struct replica_change newest;
+    struct replica_change committed;
+    const struct keydir_entry *offset = keydir_find(store_keys(store),
+                                                    slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE));
+    if (offset == NULL || !replica_changes(shard->replica, &newest, &committed)) return false;
+    const uint64_t index = newest.index;
+    if (index < store_first_index(store) || index <= revision_index(keydir_info(offset).revision))
+        return false;
+
+    const uint64_t term = store_term_at(store, index);
+    return store_term_at(store, index - 1) != term &&
+           (index == store_last_index(store) || store_term_at(store, index + 1) != term);
+}
+
+static enum policy policy_of(const struct shard *shard)
+{
+    if (keydir_find(store_keys(shard->store), restored_key()) != NULL) return POLICY_RESTORE;
+    return shard->config->ttl_downtime == CONFIG_DOWNTIME_PAUSE || is_resumed_restore(shard)
+               ? POLICY_PAUSE
+               : POLICY_COUNT;
+}
+
+COLD uint64_t downtime_estimate_ms(const struct shard *shard, uint64_t wall_ms)
+{
+    const int64_t log_ms = (int64_t)wall_ms - shard->expiry.offset_ms;
+    return log_ms > 0 && policy_of(shard) != POLICY_PAUSE ? (uint64_t)log_ms : 0;
+}
+
+/* If this leader cannot write now, the next one does. */
+static void end_restore(struct shard *shard)
+{
+    if (is_resumed_restore(shard)) shard->expiry.is_logged = false;
+    if (policy_of(shard) == POLICY_RESTORE && shard_ready(shard) && shard_may_delete(shard))
+        shard_drop_own(shard, restored_key());
+}
+
+/* ---- measuring ------------------------------------------------------------------------------- */
+
+/* Bounds the wait for clocks, and for transactions whose coordinators may still be electing a leader. */
+static bool has_timed_out(const struct shard *shard, uint64_t now_ms)
+{
+    const uint64_t waited_ms = now_ms - shard->expiry.downtime->begun_ms;
+    return waited_ms >= WAIT_MS_MIN && waited_ms >= 5 * shard->config->election_timeout_ms;
+}
+
+/* Each step returns true if the next one can follow at once. */
+static bool give_up(struct shard *shard, const char *reason)
+{
+    if (shard->expiry.downtime->policy != POLICY_PAUSE) {
+        logger_write(shard->core, CONFIG_WARN, "downtime_not_counted",
+                     "keys may outlive their TTLs by the time for which the cluster was down: %s",
+                     reason);
+    }
+    shard->expiry.downtime->stage = STAGE_COMMIT;
+    return true;
+}
+
+static bool measure(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct downtime *downtime = shard->expiry.downtime;
+    const struct wall_clock *clock = &shard->expiry.wall_clock;
+    const uint64_t waited_ms = now_ms - downtime->begun_ms;
+    if (clock->state == WALL_CLOCK_UNKNOWN)
+        return has_timed_out(shard, now_ms) && give_up(shard, "no quorum has reported its clocks");
+    if (clock->state == WALL_CLOCK_UNSUPPORTED && downtime->policy != POLICY_RESTORE)
+        return give_up(shard, "too many members run release 0.5 or older");
+
+    const int64_t spread_ms = clock->origin_max_ms - clock->origin_min_ms;
+    if (clock->state == WALL_CLOCK_BOUNDED && spread_ms > AGREEMENT_MS) {
+        if (waited_ms < shard->config->election_timeout_ms * 3 / 2) return false;
+        logger_write(shard->core, CONFIG_WARN, "downtime_uncertain",
+                     "the members' clocks are up to %" PRId64
+                     " ms apart, so keys may expire late: synchronize the clocks with NTP",
+                     spread_ms);
+    }
+
+    const uint64_t agreed_ms = wall_clock_agreed(clock, shard->now.wall_ms, now_ms, wall_ms);
+    if (agreed_ms + AGREEMENT_MS < shard->now.wall_ms ||
+        agreed_ms >= CLOCK_LOG_MAX - shard->now.log_ms)
+        return give_up(shard,
+                       "the system clock contradicts the log: synchronize it before a start");
+
+    downtime->duration_ms = agreed_ms > shard->now.wall_ms ? agreed_ms - shard->now.wall_ms : 0;
+    if (downtime->policy == POLICY_PAUSE) {
+        downtime->stage = STAGE_COMMIT;
+    } else if (downtime->policy == POLICY_RESTORE || downtime->duration_ms == 0) {
+        downtime->stage = STAGE_EXTEND;
+    } else {
+        downtime->stage = STAGE_LIST_INTERNAL;
+    }
+    return true;
+}
+
+/* ---- exempt keys ----------------------------------------------------------------------------- */
+
+/* A transaction from before the downtime would overwrite an extension of @key with its own expiry. */
+static bool is_in_transaction(struct shard *shard, uint16_t space, struct slice key)
+{
+    const struct item item = view_find(shard, space, key, false);
+    return (item.exists && item.flight != 0) ||
+           lock_check_write(shard, NULL, space_database(space), key) != 0;
+}
+
+static bool await_transactions(struct shard *shard, uint64_t now_ms)
+{
+    struct downtime *downtime = shard->expiry.downtime;
+    downtime->stage = STAGE_LIST_INTERNAL;
+    return has_timed_out(shard, now_ms) &&
+           give_up(shard, "an unfinished transaction holds a key of KV.LOCK or KV.ONCE");
+}
+
+static void add_exempt(struct downtime *downtime, uint16_t space, struct slice key)
+{
+    buf_u16(&downtime->exempt, space);
+    buf_sized(&downtime->exempt, key);
+}
+
+/* Pins are extended before their locks, because a successor finds only the locks that do not outlast a pin. */
+static bool list_internal(struct shard *shard, uint64_t now_ms)
+{
+    static const char timed[] = RESERVED_PREFIX "once:" ONCE_TIMED_PREFIX;
+    struct downtime *downtime = shard->expiry.downtime;
+    downtime->exempt.size = downtime->last_pin_ms = 0;
+
+    /* A transaction may also create such keys. It then holds the token counter, but a new record has no such sign. */
+    if (is_in_transaction(shard, RESERVED_SPACE, pins_token_key()))
+        return await_transactions(shard, now_ms);
+    if ((shard->intents.databases != 0 || shard->jobs.roll_forward != NULL) &&
+        downtime->duration_ms >= shard->config->once_retention_ms / 2 &&
+        !has_timed_out(shard, now_ms))
+        return false;
+
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry = keydir_seek(
+        store_keys(shard->store), slice_of(RESERVED_PREFIX, RESERVED_PREFIX_SIZE), &cursor);
+    for (; entry != NULL && reserved_key(keydir_entry_key(entry)); entry = keydir_next(&cursor)) {
+        const struct keydir_info info = keydir_info(entry);
+        if (info.expiry_ms == 0 || (info.expiry_ms & EXPIRY_WALL) != 0) continue;
+        if (is_in_transaction(shard, RESERVED_SPACE, info.key)) {
+            /* A timed client is safe without its record (once_timed.h). */
+            if (slice_has_prefix(info.key, slice_of(timed, sizeof timed - 1))) continue;
+            return await_transactions(shard, now_ms);
+        }
+        add_exempt(downtime, RESERVED_SPACE, info.key);
+        if (pins_is_pin(info.key) && info.expiry_ms > downtime->last_pin_ms)
+            downtime->last_pin_ms = info.expiry_ms;
+    }
+
+    downtime->stage = STAGE_LIST_LOCKS;
+    downtime->database = 0;
+    downtime->listed_ms = 0;
+    return true;
+}
+
+static bool is_lock(const struct shard *shard, uint32_t database, const struct keydir_info *info)
+{
+    return info->type == KEY_STRING && info->value_size <= LOCK_OWNER_SIZE_MAX &&
+           !reserved_key(info->key) &&
+           info->expiry_ms <= pins_expiry_ms(shard, database, info->key);
+}
+
+/* A pin has only a hash of its lock's name, so this examines all keys that expire before the last pin. */
+static bool list_locks(struct shard *shard, uint64_t now_ms)
+{
+    struct downtime *downtime = shard->expiry.downtime;
+    uint32_t steps = 0;
+    for (; downtime->database < SPACE_DATABASES; downtime->database++, downtime->listed_ms = 0) {
+        const uint16_t space = space_of_keys(downtime->database);
+        if ((store_spaces(shard->store)->made >> space & 1) == 0) continue;
+        const struct keydir *keys = store_keydir(shard->store, space);
+        const uint64_t end = expiry_rank_after(keys, downtime->last_pin_ms);
+        for (uint64_t rank = expiry_rank_after(keys, downtime->listed_ms); rank < end; rank++) {
+            const struct keydir_info info = keydir_info(keydir_expiring_at(keys, rank));
+            if (++steps > SLICE_KEYS && info.expiry_ms > downtime->listed_ms) {
+                shard->core->more = true;
+                return false;
+            }
+            downtime->listed_ms = info.expiry_ms;
+            if (!is_lock(shard, downtime->database, &info)) continue;
+            if (is_in_transaction(shard, space, info.key)) return await_transactions(shard, now_ms);
+            add_exempt(downtime, space, info.key);
+        }
+    }
+
+    downtime->stage = STAGE_EXTEND;
+    return true;
+}
+
+static bool extend_and_advance(struct shard *shard, uint64_t now_ms)
+{
+    struct downtime *downtime = shard->expiry.downtime;
+    const struct buf *exempt = &downtime->exempt;
+    if (exempt->size > 0 && !shard_may_delete(shard))
+        return give_up(shard, "the disk is too full to extend the keys of KV.LOCK and KV.ONCE");
+
+    while (downtime->extended_size < exempt->size) {
+        if (shard->batches.open->effect_count >= ENTRY_EFFECTS_MAX ||
+            batches_open_size(&shard->batches) >= BATCH_SIZE_SOFT)
+            return false;
+        struct reader reader = reader_of(buf_slice(exempt));
+        reader.at += downtime->extended_size;
+        struct effect effect = {.kind = EFFECT_EXPIRE_AT, .space = reader_u16(&reader)};
+        effect.key = reader_sized(&reader);
+        downtime->extended_size = (uint64_t)(reader.at - exempt->data);
+
+        const struct item item = view_find(shard, effect.space, effect.key, false);
+        if (item.expiry_ms == 0 || moment_passed(shard->now, item.expiry_ms)) continue;
+        effect.expiry_ms = item.expiry_ms + downtime->duration_ms;
+        view_change(shard, effect);
+        downtime->batch = shard->batches.open->number;
+    }
+
+    shard->now = moment_of(shard->now.log_ms + downtime->duration_ms, shard->expiry.offset_ms);
+    clock_lead_provisionally(replica_clock(shard->replica), shard->term, shard->now.log_ms, now_ms);
+    logger_write(shard->core, CONFIG_INFO, "downtime_counted",
+                 "the %" PRIu64 " ms since the last log entry count against TTLs",
+                 downtime->duration_ms);
+    downtime->stage = STAGE_COMMIT;
+    return true;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+COLD void downtime_become_leader(struct shard *shard, uint64_t term, uint64_t now_ms,
+                                 uint64_t wall_ms)
+{
+    struct clock *clock = replica_clock(shard->replica);
+    const uint64_t stamp_ms = store_last_stamp(shard->store);
+    CHECK(shard->expiry.downtime == NULL);
+    /* A log without an offset has no expiry, or is from release 0.1, whose log time is the wall clock. */
+    if (clock_is_reported(clock) || !shard->expiry.is_logged) {
+        clock_lead(clock, term, stamp_ms, now_ms, wall_ms);
+        end_restore(shard);
+        return;
+    }
+
+    /* The clock's own estimate may come from an earlier attempt whose extensions were never committed. */
+    clock_lead_provisionally(clock, term, stamp_ms, now_ms);
+    shard->expiry.downtime = mem_alloc(sizeof(struct downtime));
+    *shard->expiry.downtime = (struct downtime){.policy = policy_of(shard), .begun_ms = now_ms};
+}
+
+COLD void downtime_turn(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
+{
+    const struct downtime *downtime = shard->expiry.downtime;
+    CHECK(shard->jobs.paused_ms == 0); /* The next stamp is shard.now. */
+
+    bool continues = shard_ready(shard);
+    while (continues && downtime->batch <= shard->batches.retired_number) {
+        switch (downtime->stage) {
+        case STAGE_MEASURE: continues = measure(shard, now_ms, wall_ms); break;
+        case STAGE_LIST_INTERNAL: continues = list_internal(shard, now_ms); break;
+        case STAGE_LIST_LOCKS: continues = list_locks(shard, now_ms); break;
+        case STAGE_EXTEND: continues = extend_and_advance(shard, now_ms); break;
+        case STAGE_COMMIT:
+            clock_confirm(replica_clock(shard->replica));
+            end_restore(shard);
+            downtime_close(shard);
+            return;
+        }
+    }
+}
+
+uint64_t downtime_deadline(uint64_t now_ms)
+{
+    return now_ms + RETRY_MS;
+}
+
+void downtime_close(struct shard *shard)
+{
+    if (shard->expiry.downtime == NULL) return;
+    buf_close(&shard->expiry.downtime->exempt);
+    mem_free(shard->expiry.downtime);
+    shard->expiry.downtime = NULL;
+}

@@ -1,0 +1,115 @@
+#!/usr/bin/env python3
+"""Downtime counts against TTLs, except those of locks, and no node returns an expired key."""
+
+import time
+import unittest
+
+import harness
+from clockio import Clock
+from harness import Cluster
+from redis_mode import Case
+from sharding import PATIENT, ShardedCluster
+
+HOUR_MS = 3_600_000
+DOWN_MS = 3000
+ERROR_MS = 500
+TAGS = "{c}", "{p}"  # In different shards.
+
+
+def now_ms():
+    return time.monotonic() * 1000
+
+
+class Keys:
+    """Sets TTLs, and measures by how much they have grown since."""
+
+    def __init__(self, node):
+        self.sent_ms = now_ms()
+        for tag in TAGS:
+            node.call("SET", tag + "long", 1, "PX", HOUR_MS)
+            node.call("KV.LOCK", tag + "lock", HOUR_MS, "me")
+        self.set_ms = now_ms()
+        for tag in TAGS:
+            node.call("SET", tag + "token", 1, "PX", DOWN_MS - ERROR_MS)
+        node.call("HSET", "hash", "token", 1, "kept", 1)
+        node.call("HPEXPIRE", "hash", DOWN_MS - ERROR_MS, "FIELDS", 1, "token")
+
+    def expect_growth(self, node, name, least_ms, most_ms):
+        for tag in TAGS:
+            asked_ms = now_ms()
+            used_ms = HOUR_MS - node.call("PTTL", tag + name)
+            low, high = asked_ms - self.set_ms - used_ms, now_ms() - self.sent_ms - used_ms
+            assert high >= least_ms - ERROR_MS and low <= most_ms + ERROR_MS, f"{tag}{name} gained {low} to {high} ms"
+
+    def expect_counted(self, node):
+        assert node.call("KEYS", "*token") == []
+        assert node.call("MGET", *(tag + "token" for tag in TAGS)) == [None, None]
+        assert node.call("HKEYS", "hash") == [b"kept"]
+        self.expect_growth(node, "long", 0, 0)
+        self.expect_growth(node, "lock", DOWN_MS, HOUR_MS)
+
+
+def kill_all(cluster):
+    for node in cluster.nodes:
+        node.kill()
+    time.sleep(DOWN_MS / 1000)
+
+
+def expect_no_expired_reads(nodes):
+    nodes[0].call("FT.CREATE", "offers", "PREFIX", 1, "offer", "SCHEMA", "city", "TAG")
+    for node in nodes * 4:
+        for read, empty in (("FT.SEARCH", "offers", "@city:{rome}", "NOCONTENT"), [0]), (("KEYS", "offer*"), []):
+            node.call("HSET", "offer", "city", "rome")
+            assert node.call(*read) != empty
+            node.call("PEXPIRE", "offer", 30)
+            time.sleep(0.04)
+            assert node.call(*read) == empty, f"{node.name}: {read}"
+
+
+class Restart(unittest.TestCase):
+    def test_f31_one_wrong_clock_expires_nothing_early(self):
+        with Cluster(start=False, **PATIENT) as cluster:
+            clocks = {node: Clock(node) for node in cluster.nodes}
+            for node, clock in clocks.items():
+                node.environment = clock.environment
+            wrong = cluster.start().leader()
+            keys = Keys(wrong)
+            cluster.wait_converged()
+            kill_all(cluster)
+
+            clocks[wrong].set_ahead(2 * HOUR_MS / 1000)
+            for node in cluster.nodes:
+                node.start(None if node is wrong else {"election-timeout": 30000})
+            self.assertIs(cluster.leader(30), wrong)
+            for node in cluster.nodes:
+                node.wait_serving()
+                keys.expect_counted(node)
+
+    def test_split_database(self):
+        with ShardedCluster(3, shards=2, split=[0], **PATIENT) as cluster:
+            keys = Keys(cluster.nodes[0])
+            kill_all(cluster)
+            for node in cluster.start().nodes:
+                keys.expect_counted(node)
+            expect_no_expired_reads(cluster.nodes)
+
+    def test_option_pauses_all_ttls(self):
+        with Cluster(1, ttl_downtime="pause") as cluster:
+            keys = Keys(cluster.nodes[0])
+            kill_all(cluster)
+            keys.expect_growth(cluster.start().leader(), "long", DOWN_MS, HOUR_MS)
+
+
+class RedisServer(Case):
+    def test_downtime_counts_after_a_shutdown_and_after_a_kill(self):
+        server = self.start("--appendonly", "yes")
+        for end in "stop", "kill":
+            keys = Keys(server)
+            getattr(server, end)()
+            time.sleep(DOWN_MS / 1000)
+            server = self.start("--appendonly", "yes")
+            keys.expect_counted(server)
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,58 @@
+#!/usr/bin/env python3
+"""Expiry in a cluster that has members of release 0.5."""
+
+import os
+import unittest
+
+import harness
+from harness import Cluster
+from sharding import PATIENT
+from test_downtime import DOWN_MS, HOUR_MS, Keys, expect_no_expired_reads, kill_all
+from test_upgrade import build_release
+
+RELEASE_0_5 = os.path.join(harness.TOP, "build/release-0.5/bin")
+
+
+def setUpModule():
+    build_release("release-0.5")
+
+
+class Mixed(unittest.TestCase):
+    def start(self, cluster, leader):
+        for node in cluster.nodes:
+            node.start(None if node is leader else {"election-timeout": 30000})
+        self.assertIs(cluster.leader(30), leader)
+        for node in cluster.nodes:
+            node.wait_serving()
+
+    def restart_under_a_new_leader(self, old_count):
+        """Before the restart, the first node leads, with 0.5."""
+        cluster = self.enterContext(Cluster(start=False, **PATIENT))
+        for node in cluster.nodes[:old_count]:
+            node.bin = RELEASE_0_5
+        cluster.start()
+        old, new = cluster.nodes[0], cluster.nodes[-1]
+        if cluster.leader() is not old:
+            cluster.leader().call("KV.TRANSFER", old.name)
+        self.assertIs(cluster.leader(), old)
+        expect_no_expired_reads([new])
+
+        keys = Keys(old)
+        cluster.wait_converged()
+        kill_all(cluster)
+        self.start(cluster, new)
+        return keys, cluster.nodes
+
+    def test_an_upgraded_quorum_counts_downtime_for_all(self):
+        keys, nodes = self.restart_under_a_new_leader(old_count=1)
+        for node in nodes:
+            keys.expect_counted(node)
+
+    def test_a_lone_upgraded_leader_does_not_trust_its_clock(self):
+        keys, nodes = self.restart_under_a_new_leader(old_count=2)
+        keys.expect_growth(nodes[0], "long", DOWN_MS, HOUR_MS)
+        self.assertIn("too many members run release 0.5", nodes[-1].log())
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,252 @@
+/* TTLs across a restart of all nodes (node/engine/run/downtime.h). */
+#include "node/engine/eviction/pins.h"
+#include "tests/sim/scenario_twopc.h"
+
+#define HOUR_MS 3600000
+#define DOWN_MS 30000
+#define SHORT_MS 20000
+#define LONG_MS 200000
+#define ERROR_MS 100
+
+static const char *ask(struct sim *sim, const char *line)
+{
+    return scenario_ask(sim, NOBODY, line);
+}
+
+static int64_t number(struct sim *sim, const char *line)
+{
+    const char *reply = ask(sim, line);
+    if (reply[0] != ':') fail_msg("%s: %s", line, reply);
+    return strtoll(reply + 1, NULL, 10);
+}
+
+static void stop_all(struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) sim_crash(sim, i, true);
+    sim_run_for(sim, DOWN_MS);
+}
+
+static void start_all(struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        if (sim->nodes[i].core == NULL) EXPECT_TRUE(sim_start(sim, i));
+    }
+}
+
+/* Returns the time at which the keys "long" and "noon" expire. */
+static uint64_t set_keys(struct sim *sim)
+{
+    char line[64];
+    EXPECT_TEXT(ask(sim, "SET short 1 PX 20000"), OK_REPLY);
+    EXPECT_TRUE(number(sim, "KV.LOCK job 20000 me") > 0);
+    EXPECT_TEXT(ask(sim, "SET long 1 PX 200000"), OK_REPLY);
+    const uint64_t end_ms = sim_right_ms(sim) + LONG_MS;
+    (void)snprintf(line, sizeof line, "SET noon 1 PXAT %llu", (unsigned long long)end_ms);
+    EXPECT_TEXT(ask(sim, line), OK_REPLY);
+    return end_ms;
+}
+
+static void expect_end(struct sim *sim, const char *line, uint64_t end_ms)
+{
+    const int64_t left_ms = number(sim, line);
+    assert_in_range(sim_right_ms(sim) + (uint64_t)left_ms, end_ms - ERROR_MS, end_ms + ERROR_MS);
+}
+
+static void expect_paused(struct sim *sim, const char *line)
+{
+    assert_in_range(number(sim, line), SHORT_MS - 5000, SHORT_MS);
+}
+
+static void expect_counted(struct sim *sim, uint64_t end_ms)
+{
+    EXPECT_TEXT(ask(sim, "GET short"), NIL);
+    expect_end(sim, "PTTL long", end_ms);
+    expect_end(sim, "PTTL noon", end_ms);
+    expect_paused(sim, "PTTL job");
+}
+
+TEST(downtime, counts_against_keys_and_fields_but_not_locks_or_once)
+{
+    for (uint32_t nodes = 1; nodes <= 5; nodes++) {
+        struct sim *sim = scenario_begin(nodes, nodes, 70 + nodes);
+        for (uint32_t i = 0; i < nodes; i++) sim->nodes[i].config.once_retention_ms = SHORT_MS;
+        const uint64_t end_ms = set_keys(sim);
+        EXPECT_EQ(number(sim, "HSET h a 1 b 2"), 2);
+        EXPECT_TEXT(ask(sim, "HPEXPIRE h 20000 FIELDS 1 a"), "*1\r\n:1\r\n");
+        EXPECT_EQ(number(sim, "KV.ONCE me 1 INCR n"), 1);
+
+        for (uint32_t i = 0; i < 2; i++) {
+            stop_all(sim);
+            start_all(sim);
+            EXPECT_TEXT(ask(sim, "KEYS s*"), "*0\r\n");
+            EXPECT_TEXT(ask(sim, "HKEYS h"), "*1\r\n" ONE(b));
+            expect_counted(sim, end_ms);
+            EXPECT_EQ(number(sim, "KV.ONCE me 1 INCR n"), 1);
+        }
+        scenario_end(sim);
+    }
+}
+
+TEST(downtime, idle_time_before_the_stop_counts_too)
+{
+    struct sim *sim = scenario_begin(3, 3, 76);
+    const uint64_t end_ms = set_keys(sim);
+    sim_run_for(sim, 15000);
+    stop_all(sim);
+    start_all(sim);
+    expect_end(sim, "PTTL long", end_ms);
+    scenario_end(sim);
+}
+
+TEST(downtime, option_pauses_all_relative_ttls)
+{
+    struct sim *sim = scenario_begin(3, 3, 77);
+    const uint64_t end_ms = set_keys(sim);
+    stop_all(sim);
+    for (uint32_t i = 0; i < 3; i++) sim->nodes[i].config.ttl_downtime = CONFIG_DOWNTIME_PAUSE;
+    start_all(sim);
+    expect_end(sim, "PTTL noon", end_ms);
+    expect_paused(sim, "PTTL short");
+    expect_paused(sim, "PTTL job");
+    scenario_end(sim);
+}
+
+/* The wrong clock is that of the leader before the stop. Each node takes a turn as the leader after it. */
+TEST(downtime, f31_one_wrong_clock_changes_nothing)
+{
+    for (uint32_t variant = 0; variant < 18; variant++) {
+        struct sim *sim = scenario_begin(3, 3, 78);
+        const uint32_t wrong = sim_leader(sim);
+        const uint32_t next = (wrong + variant / 9) % 3;
+        sim->nodes[wrong].wall_offset_ms = ((int64_t)(variant % 3) - 1) * HOUR_MS;
+        sim_run_for(sim, 1200);
+        const uint64_t end_ms = set_keys(sim);
+        sim_run_for(sim, 200);
+
+        stop_all(sim);
+        sim->nodes[wrong].wall_offset_ms = ((int64_t)(variant / 3 % 3) - 1) * HOUR_MS;
+        for (uint32_t i = 0; i < 3; i++) {
+            if (i != next) sim->nodes[i].config.election_timeout_ms = 2000;
+        }
+        start_all(sim);
+        expect_counted(sim, end_ms);
+        EXPECT_EQ(sim_leader(sim), next);
+        scenario_end(sim);
+    }
+}
+
+TEST(downtime, f31_the_earlier_of_two_clocks_decides)
+{
+    for (uint32_t variant = 0; variant < 4; variant++) {
+        struct sim *sim = scenario_begin(3, 3, 79);
+        const uint64_t end_ms = set_keys(sim);
+        stop_all(sim);
+        sim->nodes[variant % 2].wall_offset_ms = variant < 2 ? HOUR_MS : -HOUR_MS;
+        for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(sim_start(sim, i));
+        if (variant < 2) {
+            expect_counted(sim, end_ms);
+        } else {
+            expect_paused(sim, "PTTL short");
+        }
+        scenario_end(sim);
+    }
+}
+
+static uint32_t measuring_node(const struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        const struct core *core = sim->nodes[i].core;
+        if (core != NULL && core->shard->expiry.downtime != NULL) return i;
+    }
+    return NOBODY;
+}
+
+TEST(downtime, f53_is_counted_once_whenever_the_new_leader_fails)
+{
+    for (uint64_t step = 0; step < 24; step++) {
+        struct sim *sim = scenario_begin(3, 3, 80);
+        const uint64_t end_ms = set_keys(sim);
+        stop_all(sim);
+        start_all(sim);
+        RUN_UNTIL(sim, measuring_node(sim) != NOBODY)
+        const uint32_t leader = measuring_node(sim);
+        sim_run_until(sim, sim->now + step * step * 25);
+        sim_crash(sim, leader, true);
+        if (step % 2 == 0) start_all(sim);
+        expect_counted(sim, end_ms);
+        scenario_end(sim);
+    }
+}
+
+TEST(downtime, keeps_a_lock_that_an_unresolved_transaction_has_granted)
+{
+    struct sim *sim = begin(81);
+    EXPECT_TEXT(ask(sim, "SET p 1 PX 20000"), OK_REPLY);
+    send_until(scenario_connect(sim, 0), "MULTI\r\nSET c 1\r\nKV.LOCK {p}job 20000 me\r\nEXEC",
+               DECIDED);
+    stop_all(sim);
+    start_all(sim);
+    EXPECT_TEXT(ask(sim, "MGET c p"), "*2\r\n" ONE(1) NIL);
+    expect_paused(sim, "PTTL {p}job");
+    scenario_end(sim);
+}
+
+/* The participant waits for a third clock, while the coordinator has no TTLs and serves at once. */
+TEST(downtime, a_transaction_waits_until_its_participant_knows_the_time)
+{
+    struct sim *sim = begin(82);
+    EXPECT_TEXT(ask(sim, "SET p 1 PX 20000"), OK_REPLY);
+    stop_all(sim);
+    sim_core(sim, PARTICIPANT, 0)->wall_offset_ms = HOUR_MS;
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(sim_start(sim, i));
+    EXPECT_TEXT(ask(sim, "EVAL \"redis.call('incr', 'c') return redis.call('get', 'p')\" 1 c"),
+                NIL);
+    scenario_end(sim);
+}
+
+TEST(downtime, counts_for_local_reads_without_a_leader)
+{
+    struct sim *sim = scenario_begin(3, 3, 83);
+    (void)set_keys(sim);
+    scenario_fill(sim, 40); /* Without a leader, a node applies only its snapshot. */
+    stop_all(sim);
+    sim->nodes[0].config.reads = CONFIG_READS_LOCAL;
+    EXPECT_TRUE(sim_start(sim, 0));
+    EXPECT_TEXT(sim_ask(sim, 0, 1000, "MGET long short"), "*2\r\n" ONE(1) NIL);
+    EXPECT_TEXT(sim_ask(sim, 0, 1000, "KEYS s*"), "*0\r\n");
+    scenario_end(sim);
+}
+
+TEST(downtime, counts_at_every_stage_of_a_migration)
+{
+    for (uint32_t stage = 0; stage < 3; stage++) {
+        struct sim *sim = scenario_shard_begin(3, 3, 84);
+        sim->net.delay_rare = 0;
+        scenario_shard_run(sim, "MOVE 0 1");
+        const uint64_t end_ms = set_keys(sim);
+        const uint64_t id = scenario_shard_submit(sim, "MOVE 0 2");
+        RUN_UNTIL(sim, sim->shards[2].owner.migration.state == MIGRATION_READY)
+        if (stage >= 1) {
+            RUN_UNTIL(sim, sim->shards[1].owner.migration.state == MIGRATION_RELEASED)
+        }
+        if (stage == 2) scenario_shard_wait(sim, id);
+
+        stop_all(sim);
+        start_all(sim);
+        expect_counted(sim, end_ms);
+        scenario_end(sim);
+    }
+}
+
+TEST(downtime, keeps_the_locks_that_have_no_pin_of_their_own)
+{
+    struct sim *sim = scenario_begin(1, 1, 85);
+    struct sim_session *client = scenario_connect(sim, 0);
+    const uint32_t count = PINS_OPTIONAL_MAX + 10;
+    for (uint32_t i = 0; i < count; i++) sim_session_send(client, "KV.LOCK job%u 20000 me", i);
+    for (uint32_t i = 0; i < count; i++) EXPECT_EQ(receive(client)[0], ':');
+    stop_all(sim);
+    start_all(sim);
+    EXPECT_EQ(number(sim, "DBSIZE"), count);
+    scenario_end(sim);
+}
