@@ -166,13 +166,16 @@ class CommandCounts(Case):
 
 
 class Skewed(Case):
-    def start(self, **options):
-        """The clock of shard 0's leader is ahead of that of shard 1's."""
-        cluster = self.sharded(3, start=False, **options)
-        ahead, behind, _ = cluster.nodes
+    def start(self, split=()):
+        """The wall clock of shard 0 is ahead of that of shard 1, whose only replica has the correct clock."""
+        cluster = self.sharded(3, shards=1, start=False)
+        ahead, behind, third = cluster.nodes
         clock = Clock(ahead)
-        ahead.environment = clock.environment
-        lead(cluster.start(), ahead, behind)
+        ahead.environment = third.environment = clock.environment
+        lead(cluster.start(), ahead)
+        cluster.add_shard(behind)
+        for database in split:
+            cluster.run("SPLIT", database)
         clock.set_ahead(PATIENCE)
         wait_until("the clock has stepped", lambda: int(ahead.call("TIME")[0]) > time.time() + PATIENCE / 2)
         return cluster, self.connect(ahead)
