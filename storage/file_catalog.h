@@ -4,7 +4,8 @@
  * all files, by number, and has the handles of tables and of what was taken out. Of each file it counts
  * the bytes that still matter: puts that the keydir points at, and changes of an expiry that are in
  * force and lie in another file than their put. The count decides what is worth compacting and
- * is a little off at times; a start computes it anew. */
+ * is a little off at times; a start computes it anew. It also lists what entries after the horizon have replaced
+ * (store_history.h), and those lists are exact. */
 #ifndef KV_STORAGE_FILE_CATALOG_H
 #define KV_STORAGE_FILE_CATALOG_H
 
@@ -14,6 +15,7 @@
 #include "storage/disk.h"
 #include "storage/index/keydir.h"
 #include "storage/log.h"
+#include "storage/replaced.h"
 
 enum file_catalog_state {
     FILE_GROWING, /* A segment that is not sealed: first and last index are those applied so far. */
@@ -40,10 +42,11 @@ struct file_info {
     bool is_read_only;      /* So is its handle: another one is needed for that. */
     uint32_t readers;       /* submitted reads */
     bool was_sealed;        /* It is or was in a manifest. */
-    uint64_t retired;       /* count of retirements when it was retired, */
-    uint64_t retired_index; /* and the last entry applied then */
-    /* What died lately may lie in it, and may be asked for as long as the log tells of it. */
-    bool is_held;
+    uint64_t retired;       /* count of retirements when it was retired */
+    uint64_t retired_index; /* The horizon of the compaction that replaced it. */
+    bool has_expiry_changes;
+    struct replaced replaced;
+    uint64_t unflushed_of[SPACE_DATABASES]; /* Bytes of effects since the database's last flush. */
 };
 
 #define FILE_RECENT 1024u
@@ -56,6 +59,8 @@ struct file_catalog {
     uint32_t order_count;
     uint32_t order_capacity;
     struct file_info *recent[FILE_RECENT]; /* found last, by number; NULL: none */
+    uint64_t horizon;                      /* See store_history.h. */
+    uint64_t replaced_memory;              /* Of the lists of all files. */
 };
 
 /* All zero is an empty catalog. Closes no handles. */
@@ -78,6 +83,12 @@ void file_catalog_drop(struct file_catalog *catalog, struct file_info *file);
 
 /* ---- what lives ---------------------------------------------------------------------------------- */
 
+/* Counts an effect of @file that no flush has removed, whether it lives or not. */
+static inline void file_catalog_count(struct file_info *file, uint16_t space, uint64_t size)
+{
+    file->told += size;
+    file->unflushed_of[space_database(space)] += size;
+}
 static inline void file_catalog_live_add(struct file_info *file, uint16_t space, uint64_t size)
 {
     file->live_of[space_database(space)] += size;
@@ -90,14 +101,20 @@ static inline void file_catalog_live_take(struct file_info *file, uint16_t space
     *live -= size;
     file->live -= size;
 }
-/* A key of @key_size bytes changed, and @dead is what it was. */
-void file_catalog_dead(struct file_catalog *catalog, uint16_t space, const struct keydir_dead *dead,
-                       uint64_t key_size);
+/* The last entry of @file changed a key of @key_size bytes, and @dead is what it was. */
+void file_catalog_dead(struct file_catalog *catalog, const struct file_info *file, uint16_t space,
+                       const struct keydir_dead *dead, uint64_t key_size);
 /* The expiry of a key whose put lies in @put_file got revision @revision by an effect in @file. */
 void file_catalog_expiry(struct file_catalog *catalog, struct file_info *file, uint16_t space,
                          const struct keydir_info *before);
-/* Everything in @database is gone. */
-void file_catalog_flush(struct file_catalog *catalog, uint32_t database);
+/* The entry @index has removed everything in @database. */
+void file_catalog_flush(struct file_catalog *catalog, uint32_t database, uint64_t index);
+/* The entry @index has replaced @size bytes of @file, without naming the effects. */
+void file_catalog_replaced(struct file_catalog *catalog, struct file_info *file, uint64_t index,
+                           uint64_t size);
+/* Returns about how many bytes of @file compaction keeps beside the live ones. */
+uint64_t file_catalog_replaced_size(const struct file_info *file);
+void file_catalog_advance(struct file_catalog *catalog, uint64_t horizon);
 /* Bytes that matter in all files that count. */
 uint64_t file_catalog_live(const struct file_catalog *catalog);
 

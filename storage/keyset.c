@@ -4,11 +4,13 @@
 #include "storage/base/mem.h"
 
 #define MARK UINT64_C(1)
+#define DELETED UINT64_C(2)
+#define FLAGS (MARK | DELETED)
 
 static uint64_t hash_of(uint16_t space, struct slice key)
 {
-    const uint64_t hash = hash64_seeded(key.data, key.size, space) & ~MARK;
-    return hash != 0 ? hash : 2;
+    const uint64_t hash = hash64_seeded(key.data, key.size, space) & ~FLAGS;
+    return hash != 0 ? hash : FLAGS + 1;
 }
 
 static uint32_t part_of(uint64_t hash)
@@ -19,8 +21,8 @@ static uint32_t part_of(uint64_t hash)
 /* The slot of @hash, or the free one where it would be. */
 static uint64_t *slot_of(const struct keyset_part *part, uint64_t hash)
 {
-    uint64_t at = (hash >> 1) & (part->capacity - 1);
-    while (part->slots[at] != 0 && (part->slots[at] & ~MARK) != hash) {
+    uint64_t at = (hash >> 2) & (part->capacity - 1);
+    while (part->slots[at] != 0 && (part->slots[at] & ~FLAGS) != hash) {
         at = (at + 1) & (part->capacity - 1);
     }
     return &part->slots[at];
@@ -48,7 +50,7 @@ static void grow(struct keyset_part *part)
     part->capacity = before.capacity > 0 ? before.capacity * 2 : 8;
     part->slots = mem_zero(part->capacity * sizeof *part->slots);
     for (uint64_t i = 0; i < before.capacity; i++) {
-        if (before.slots[i] != 0) *slot_of(part, before.slots[i] & ~MARK) = before.slots[i];
+        if (before.slots[i] != 0) *slot_of(part, before.slots[i] & ~FLAGS) = before.slots[i];
     }
     mem_free(before.slots);
 }
@@ -75,11 +77,20 @@ bool keyset_has(const struct keyset *set, uint16_t space, struct slice key)
 void keyset_mark(struct keyset *set, uint16_t space, struct slice key)
 {
     uint64_t *slot = find(set, space, key);
-    if (slot != NULL) *slot |= MARK;
+    if (slot != NULL) *slot = (*slot | MARK) & ~DELETED;
 }
 
 bool keyset_marked(const struct keyset *set, uint16_t space, struct slice key)
 {
     const uint64_t *slot = find(set, space, key);
     return slot != NULL && (*slot & MARK) != 0;
+}
+
+bool keyset_note_delete(struct keyset *set, uint16_t space, struct slice key)
+{
+    uint64_t *slot = find(set, space, key);
+    if (slot == NULL) return false;
+    const bool was_deleted = (*slot & DELETED) != 0;
+    *slot |= DELETED;
+    return was_deleted;
 }

@@ -13,7 +13,7 @@
     64u /* Each grows by itself: to move a million hashes at once would hold up a turn. */
 
 struct keyset_part {
-    uint64_t *slots; /* hash with the lowest bit for the mark; 0: free */
+    uint64_t *slots; /* hash with two low bits for the marks; 0: free */
     uint64_t capacity;
     uint64_t count;
 };
@@ -30,5 +30,7 @@ bool keyset_has(const struct keyset *set, uint16_t space, struct slice key);
 /* Marks the key if it is in the set. */
 void keyset_mark(struct keyset *set, uint16_t space, struct slice key);
 bool keyset_marked(const struct keyset *set, uint16_t space, struct slice key);
+/* Notes a delete of the key, if it is in the set. Returns true if there was another since the last keyset_mark(). */
+bool keyset_note_delete(struct keyset *set, uint16_t space, struct slice key);
 
 #endif

@@ -25,6 +25,7 @@ static void destroy(struct store *store)
     buf_close(&store->unpacked);
     buf_close(&store->changes.keys);
     spaces_close(&store->spaces);
+    store_history_close(store);
     store_files_close(store);
     mem_free(store);
 }
@@ -441,6 +442,7 @@ void store_check(const struct store *store)
     file_catalog_check(&store->catalog);
     spaces_check(&store->spaces);
     store_pasts_check(store);
+    store_history_check(store);
     const bool is_placed = log_is_placed(log);
     CHECK(store->applied_index <=
           log_index_submitted(log) + (is_placed ? log->images[0]->slots_count : 0));

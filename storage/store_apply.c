@@ -53,7 +53,8 @@ static COLD void apply_flush(struct store *store, uint32_t database, uint64_t re
 {
     store_grace_flush(store, database, revision_index(revision));
     spaces_flush(&store->spaces, database);
-    file_catalog_flush(&store->catalog, database);
+    file_catalog_flush(&store->catalog, database, revision_index(revision));
+    store_history_note_flush(store, database, revision);
     store->flush_revisions[database] = revision;
     store->is_burying = spaces_bury(&store->spaces, 0);
 }
@@ -136,7 +137,7 @@ void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct 
 {
     struct keydir *keys = spaces_keydir(spaces, entry->space);
     struct keydir_dead dead;
-    file->told += entry_size(entry);
+    file_catalog_count(file, entry->space, entry_size(entry));
     switch (entry->kind) {
     case EFFECT_PUT: {
         const struct place place = {.file = file->file.number, .offset = entry->offset};
@@ -145,14 +146,14 @@ void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct 
         keydir_put_hashed(keys, entry->hash, entry->key, value, hint_keydir_flags(entry),
                           entry->revision, entry->expiry_ms, place, &dead);
         file_catalog_live_add(file, entry->space, entry_size(entry));
-        file_catalog_dead(catalog, entry->space, &dead, entry->key.size);
+        file_catalog_dead(catalog, file, entry->space, &dead, entry->key.size);
         return;
     }
     case EFFECT_DELETE:
         /* The key may be gone already: the sweeper's delete can follow another one. */
         (void)keydir_remove_hashed(keys, entry->hash, entry->key, &dead);
         file->deletes += entry_size(entry);
-        file_catalog_dead(catalog, entry->space, &dead, entry->key.size);
+        file_catalog_dead(catalog, file, entry->space, &dead, entry->key.size);
         return;
     case EFFECT_EXPIRE_AT: {
         const struct keydir_entry *before = keydir_find(keys, entry->key);
@@ -190,7 +191,7 @@ static void drop_superseded(struct changes *changes, struct file_info *file,
         !slice_equal_short(put->key, effect->key))
         return;
     if (effect_is_internal(effect)) return; /* store_note_reserved() needs every value. */
-    file->told += entry_size(put);
+    file_catalog_count(file, put->space, entry_size(put));
     memmove(put, put + 1, (size_t)(last - put) * sizeof *put);
     changes->count--;
 }
@@ -268,6 +269,7 @@ static enum err apply_entry(struct store *store, const struct record *record, st
     const uint64_t hash = spaces_hash(&store->spaces);
     store_measure(store);
     store->applied_index = record->index;
+    store_history_fit_memory(store);
     witness_applied(&store->witness, record->index, hash);
     if (record->stamp_ms > store->stamp_ms) store->stamp_ms = record->stamp_ms;
     struct store_growth *growth = store_growth(store, log_segment_find(&store->log, place.file));

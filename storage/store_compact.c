@@ -23,6 +23,11 @@ static void job_reset(struct store_compact *job)
     buf_close(&job->span);
     buf_close(&job->patched);
     buf_close(&job->keys);
+    buf_close(&job->moves);
+    replaced_set_close(&job->replaced);
+    memset(job->move_counts, 0, sizeof job->move_counts);
+    job->switched_count = 0;
+    job->output_replaced = 0;
     job->repair_ms = 0;
     job->output = NULL;
     job->output_deletes = 0;
@@ -95,6 +100,12 @@ static uint32_t eligible_count(const struct store *store)
     uint32_t count = 0;
     while (count + 1 < manifest->file_count &&
            manifest->files[count].last_index < store->log.first_index) {
+        const struct log_file *file = &manifest->files[count];
+        CHECK(file->last_index <= store->catalog.horizon);
+        /* A rewind marker needs the segment that ends at the horizon. A repair matters more. */
+        if (file->last_index == store->catalog.horizon && !file->is_table &&
+            store->damage.count == 0)
+            break;
         count++;
     }
     return count;
@@ -111,7 +122,7 @@ static struct compact_file *figures_of(struct store *store, uint32_t count)
             .used = file->file.used,
             .hint_size = file->hint_size,
             .items = file->items,
-            .live = file->live,
+            .live = file->live + file_catalog_replaced_size(file),
             .deletes = file->deletes,
             .deletes_are_exact = file->deletes_are_exact,
             .is_table = file->file.is_table,
@@ -127,6 +138,8 @@ static void job_begin(struct store *store, const struct compact_run *run)
     struct store_compact *job = &store->compact;
     const struct log_file *files = store->manifest.files;
     job->begun_ms = job->now_ms;
+    job->decided_index = 0;
+    job->first_horizon = store->catalog.horizon;
     job->input_count = run->count;
     memcpy(job->inputs, files + run->begin, run->count * sizeof *files);
     job->is_oldest = run->begin == 0;
@@ -189,6 +202,7 @@ static void look(struct store *store)
         job->is_forced = false; /* The newest one stays as it is. */
         return;
     }
+    store_history_fit_disk(store);
     const uint32_t count = eligible_count(store);
     const struct compact_limits limits = {
         .target_size = store->config.segment_size,
@@ -228,7 +242,9 @@ static uint64_t look_due(const struct store *store)
     if (job->retry_ms > 0) return job->retry_ms;
     if (job->is_forced) return seals_pending(store) ? UINT64_MAX : 0;
     if (job->looked_count != store->seal.count) return 0;
-    if (job->looked_index != store->applied_index || job->grace.index != 0)
+    const bool must_release = log_nospace(&store->log) &&
+                              store->catalog.horizon < store->applied_index;
+    if (job->looked_index != store->applied_index || job->grace.index != 0 || must_release)
         return job->looked_ms + COMPACT_LOOK_MS;
     return UINT64_MAX;
 }
@@ -258,7 +274,7 @@ void store_compact_edit(const struct store *store, struct manifest *next)
         CHECK(next->files[begin + i].number == job->inputs[i].number);
     }
     manifest_replace(next, begin, job->input_count, job->has_table ? &job->table.file : NULL);
-    store_grace_mark(&job->grace, next, job->inputs[0].first_index);
+    store_grace_mark(&job->grace, next, job->inputs[0].first_index, job->last_horizon);
 }
 
 void store_compact_taken(struct store *store)
@@ -270,6 +286,7 @@ void store_compact_taken(struct store *store)
         CHECK(file->state == FILE_SEALED);
         file->state = FILE_RETIRED;
         file->was_sealed = true;
+        file->retired_index = job->last_horizon;
         if (file->file.is_table) continue;
         file->size = log_segment_find(&store->log, file->file.number)->size;
         file->handle = log_forget(&store->log, file->file.number);
@@ -282,6 +299,11 @@ void store_compact_taken(struct store *store)
         job->is_open = true;
     }
     job->state = COMPACT_SWITCH;
+}
+
+static struct compact_move *moves_of(const struct store_compact *job)
+{
+    return (struct compact_move *)(void *)job->moves.data;
 }
 
 static bool in_run(const struct store_compact *job, uint32_t number)
@@ -299,6 +321,8 @@ static void key_switch(struct store *store, const struct hint_entry *entry)
     struct store_compact *job = &store->compact;
     const uint64_t size = align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
     const struct keydir_entry *found = spaces_find(&store->spaces, entry->space, entry->key);
+    CHECK(job->switched_count < job->moves.size / sizeof(struct compact_move));
+    moves_of(job)[job->switched_count++].to = entry->offset;
     if (found != NULL) {
         const struct place from = keydir_info(found).place;
         const struct place to = {.file = job->output->file.number, .offset = entry->offset};
@@ -311,7 +335,55 @@ static void key_switch(struct store *store, const struct hint_entry *entry)
             return;
         }
     }
-    file_catalog_live_take(job->output, entry->space, size); /* It was copied in vain. */
+    file_catalog_live_take(job->output, entry->space, size); /* It has been replaced. */
+}
+
+/* Returns the table's offset of the put at @offset, which is among the moves from @low to @end (exclusive). */
+static uint32_t moved_offset(const struct store_compact *job, uint32_t low, uint32_t end,
+                             uint32_t offset)
+{
+    const struct compact_move *moves = moves_of(job);
+    for (uint32_t high = end; low < high;) {
+        const uint32_t middle = low + (high - low) / 2;
+        if (moves[middle].from < offset) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+
+    /* The put was replaced after the horizon, so the job has kept it. */
+    CHECK(low < end);
+    CHECK(moves[low].from == offset);
+    return moves[low].to;
+}
+
+/* Moves a slice of the inputs' lists of replaced effects to the table. Returns true once they are empty. */
+static bool replaced_switch(struct store *store)
+{
+    struct store_compact *job = &store->compact;
+    uint32_t count = 0, first = 0;
+    for (uint32_t i = 0; i < job->input_count; first += job->move_counts[i++]) {
+        struct file_info *input = file_catalog_find(&store->catalog, job->inputs[i].number);
+        while (input->replaced.first != NULL) {
+            if (count >= COMPACT_STEP_REPLACED) return false;
+            struct replaced_block *block = replaced_move(&input->replaced, &job->output->replaced);
+            for (uint32_t *id = block->ids; id < block->ids + block->count; id++) {
+                if (!replaced_is_put(*id)) continue;
+                *id = moved_offset(job, first, first + job->move_counts[i], *id);
+                count++;
+            }
+        }
+    }
+
+    /* The lists lack the sizes of some expiry changes. If those counted as garbage, the table would be compacted again
+     * and again. */
+    const uint64_t listed_size = job->output->replaced.size;
+    if (job->output_replaced > listed_size && job->first_horizon == store->catalog.horizon) {
+        file_catalog_replaced(&store->catalog, job->output, store->applied_index,
+                              job->output_replaced - listed_size);
+    }
+    return true;
 }
 
 static void job_end(struct store *store)
@@ -354,7 +426,7 @@ static void switch_step(struct store *store)
         const enum err err = job->has_table ? hint_reader_next(&job->reader, &entry)
                                             : ERR_NOT_FOUND;
         if (err == ERR_NOT_FOUND) {
-            job_end(store);
+            if (!job->has_table || replaced_switch(store)) job_end(store);
             return;
         }
         CHECK(err == OK); /* It was made in memory. */

@@ -4,15 +4,17 @@
  * lagging peers. All work of the processor happens in slices, all work of the disk in the bulk lane:
  *
  *   DELETES, OLDER   which deletes of the run still hide something in older files? (only when worth it)
- *   DECIDE, COPY     the hints of the run say what there is, the keydir says what of it lives; the bytes of those
- *                    effects are read, verified and packed into groups
+ *   DECIDE, COPY     the hints of the run say what there is, and the keydir and the lists of replaced effects say
+ *                    what of it lived at the horizon (store_history.h); the bytes of those effects are
+ *                    read, verified and packed into groups
  *   FINISH           the table gets its hint and its final size
- *   READY            it waits until the base has reached the index at which the last decision was made: then
+ *   READY            it waits until the base has reached every entry that its decisions rely on: then
  *                    whatever killed an effect is in the files of the same manifest
- *   SWITCH           the manifest names the table; the keydir is told, key by key. Only then the old files go
+ *   SWITCH           the manifest names the table; the keydir is told, key by key, and the table takes over the lists
+ *                    of replaced effects. Only then the old files go
  *
  * A crash before the manifest leaves a table that nobody names, after it old files that nobody names: the next start
- * removes either. An effect that dies after it was decided upon is copied in vain, no more: what killed it comes
+ * removes either. An effect that dies after it was decided upon is copied like a live one: what killed it comes
  * later in the order of entries. */
 #ifndef KV_STORAGE_STORE_COMPACT_H
 #define KV_STORAGE_STORE_COMPACT_H
@@ -26,6 +28,7 @@
 #include "storage/table.h"
 
 #define COMPACT_STEP_ENTRIES 256u         /* looked at in one turn */
+#define COMPACT_STEP_REPLACED 2048u       /* replaced puts that move to the table in one turn */
 #define COMPACT_URGENT_STEPS 32u          /* such steps in one turn, at most */
 #define COMPACT_DEBT_STEP_SIZE (4u * KIB) /* of debt, for which one more step is taken */
 #define COMPACT_DEBT_SIZE_MAX (4u * MIB)
@@ -62,7 +65,8 @@ struct compact_item {
     uint32_t offset; /* in its file */
     uint32_t size;
     uint8_t kind;
-    bool is_merged; /* @revision and @expiry_ms are those of a later change of the expiry */
+    bool is_merged;   /* @revision and @expiry_ms are those of a later change of the expiry */
+    bool is_replaced; /* Only earlier states need it. */
     uint8_t flags;
     uint16_t space;
     uint32_t key_at; /* in keys */
@@ -72,6 +76,11 @@ struct compact_item {
     uint64_t expiry_ms;
     uint64_t own_revision; /* as they are in the file */
     uint64_t own_expiry_ms;
+};
+
+/* Where a put was in its input, and where it is in the table. */
+struct compact_move {
+    uint32_t from, to;
 };
 
 struct store_compact {
@@ -90,14 +99,16 @@ struct store_compact {
     bool checks_deletes;
     /* A hint of an older file is damaged: it cannot be told which are needed. */
     bool keeps_deletes;
-    struct keyset deletes; /* of the run; marked: an older file holds the key */
-    uint64_t decided_index;
+    struct keyset deletes;  /* of the run; marked: an older file holds the key */
+    uint64_t decided_index; /* The newest entry that a decision to drop an effect relies on. */
+    uint64_t first_horizon, last_horizon; /* When the job began, and at its last decision. */
 
     /* The hint that is being read. */
     uint32_t at; /* position in inputs or older */
     bool is_open;
     struct hint_reader reader;
     struct buf piece;
+    struct replaced_set replaced; /* Of inputs[at]. */
 
     /* Effects on their way from inputs[at]. */
     struct buf items;   /* struct compact_item */
@@ -113,6 +124,10 @@ struct store_compact {
     bool has_table;
     struct file_info *output; /* NULL: not made yet */
     uint64_t output_deletes;
+    uint64_t output_replaced;
+    struct buf moves;                      /* struct compact_move, in the order of the table */
+    uint32_t move_counts[COMPACT_RUN_MAX]; /* For each input. */
+    uint32_t switched_count;               /* The moves whose target is known. */
     uint8_t block[SEGMENT_BLOCK_SIZE];
 
     struct store_grace grace;

@@ -142,6 +142,7 @@ static enum err older_look(struct store *store, bool *is_done)
         }
         if (err != OK) return err;
         if (entry.kind == EFFECT_PUT) keyset_mark(&job->deletes, entry.space, entry.key);
+        if (entry.kind == EFFECT_DELETE) keyset_note_delete(&job->deletes, entry.space, entry.key);
     }
     return OK;
 }
@@ -161,6 +162,11 @@ static uint64_t run_last(const struct store_compact *job)
     return job->inputs[job->input_count - 1].last_index;
 }
 
+static bool is_after_horizon(const struct store *store, uint64_t revision)
+{
+    return revision_index(revision) > store->catalog.horizon;
+}
+
 static bool put_lives(const struct store *store, const struct hint_entry *entry,
                       const struct keydir_entry *found, struct compact_item *item)
 {
@@ -178,21 +184,45 @@ static bool put_lives(const struct store *store, const struct hint_entry *entry,
     return true;
 }
 
-static bool delete_lives(const struct store *store, const struct hint_entry *entry,
+static bool delete_lives(struct store *store, const struct hint_entry *entry,
                          const struct keydir_entry *found)
 {
-    const struct store_compact *job = &store->compact;
-    /* What comes later, a put or a flush, hides older puts as well. */
-    if (job->is_oldest || found != NULL ||
-        entry->revision < store->flush_revisions[space_database(entry->space)])
-        return false;
+    struct store_compact *job = &store->compact;
+    if (job->is_oldest) return false;
+    /* A later put hides older puts as well, but the state at the horizon must have it. */
+    if (found != NULL && !is_after_horizon(store, found->revision)) return false;
     if (!job->checks_deletes || !keyset_has(&job->deletes, entry->space, entry->key)) return true;
+
+    /* One delete after the last put suffices, or those of a key that keeps coming back would pile up. Only a key that
+     * exists relies on this, so that a hash collision cannot bring a deleted key back. */
+    const bool was_deleted = keyset_note_delete(&job->deletes, entry->space, entry->key);
+    if (was_deleted && found != NULL) {
+        job->decided_index = store->applied_index;
+        return false;
+    }
     return keyset_marked(&job->deletes, entry->space, entry->key);
 }
 
-/* Is the effect of @entry needed? Fills @item then. */
-static bool lives(const struct store *store, const struct hint_entry *entry,
-                  struct compact_item *item)
+static bool expiry_lives(const struct store_compact *job, const struct hint_entry *entry,
+                         const struct keydir_entry *found)
+{
+    if (found == NULL) return false;
+    const struct keydir_info info = keydir_info(found);
+    return info.revision == entry->revision && !in_run(job, info.place.file);
+}
+
+/* True if the state at the horizon has the put or expiry change of @entry, which the present does not need. */
+static bool is_replaced(const struct store *store, const struct hint_entry *entry,
+                        const struct keydir_entry *found)
+{
+    if (found != NULL && !is_after_horizon(store, found->revision)) return false;
+    const bool is_put = entry->kind == EFFECT_PUT;
+    return replaced_set_has(&store->compact.replaced,
+                            is_put ? entry->offset : replaced_expiry_id(entry->revision));
+}
+
+/* Does the state at the horizon need the effect of @entry? Fills @item then. No other function decides that. */
+static bool lives(struct store *store, const struct hint_entry *entry, struct compact_item *item)
 {
     const struct store_compact *job = &store->compact;
     *item = (struct compact_item){
@@ -208,16 +238,21 @@ static bool lives(const struct store *store, const struct hint_entry *entry,
         .own_revision = entry->revision,
         .own_expiry_ms = entry->expiry_ms,
     };
-    if (entry->kind == EFFECT_FLUSH) {
-        return !job->is_oldest &&
-               entry->revision == store->flush_revisions[space_database(entry->space)];
-    }
+
+    const uint32_t database = space_database(entry->space);
+    if (entry->revision < store->history.flush_revisions[database]) return false;
+    if (entry->kind == EFFECT_FLUSH) return !job->is_oldest;
+    /* A flush does not name what it replaces, so all effects of its database stay until the horizon passes it. */
+    item->is_replaced = is_after_horizon(store, store->flush_revisions[database]);
+    if (item->is_replaced) return true;
+
     const struct keydir_entry *found = spaces_find(&store->spaces, entry->space, entry->key);
-    if (entry->kind == EFFECT_PUT) return put_lives(store, entry, found, item);
     if (entry->kind == EFFECT_DELETE) return delete_lives(store, entry, found);
-    if (found == NULL) return false;
-    const struct keydir_info info = keydir_info(found);
-    return info.revision == entry->revision && !in_run(job, info.place.file);
+    if (entry->kind == EFFECT_PUT ? put_lives(store, entry, found, item)
+                                  : expiry_lives(job, entry, found))
+        return true;
+    item->is_replaced = is_replaced(store, entry, found);
+    return item->is_replaced;
 }
 
 struct compact_item store_compact_item(const struct store_compact *job, uint64_t at)
@@ -293,16 +328,28 @@ static enum err span_begin(struct store *store)
     return span_read(store);
 }
 
+/* False if job.replaced is not complete yet. */
+static bool load_replaced(struct store *store)
+{
+    struct store_compact *job = &store->compact;
+    struct file_info *file = file_catalog_find(&store->catalog, job->inputs[job->at].number);
+    if (!job->is_open) replaced_set_begin(&job->replaced, &file->replaced, file->file.used);
+    return !job->is_open || replaced_set_load(&job->replaced, &file->replaced);
+}
+
 static enum err decide(struct store *store)
 {
     struct store_compact *job = &store->compact;
     struct hint_entry entry;
     for (uint32_t i = 0; i < COMPACT_STEP_ENTRIES; i++) {
         if (job->at == job->input_count) {
-            job->decided_index = store->applied_index;
+            job->last_horizon = store->catalog.horizon;
+            if (job->decided_index < job->last_horizon) job->decided_index = job->last_horizon;
             job->state = COMPACT_FINISH;
             return OK;
         }
+        /* Entries are applied only between slices, and opening a hint ends the slice. */
+        if ((i == 0 || !job->is_open) && !load_replaced(store)) return OK;
         store_compact_warm(store, i);
         const enum err err = effect_next(store, &job->inputs[job->at], &entry);
         if (err == ERR_AGAIN) return OK;
@@ -338,7 +385,7 @@ static uint64_t output_size(struct store *store)
     uint64_t used = 0;
     for (uint32_t i = 0; i < job->input_count; i++) {
         const struct file_info *file = file_catalog_find(&store->catalog, job->inputs[i].number);
-        size += file->live + file->deletes + 8 * file->items;
+        size += file->live + file_catalog_replaced_size(file) + file->deletes + 8 * file->items;
         used += file->file.used;
     }
     if (size > used) size = used;
@@ -451,6 +498,31 @@ static void span_end(struct store_compact *job)
     job->state = COMPACT_DECIDE;
 }
 
+static void count_copied(struct store *store, const struct compact_item *item)
+{
+    struct store_compact *job = &store->compact;
+    struct file_info *output = job->output;
+    if (item->revision > store->flush_revisions[space_database(item->space)]) {
+        file_catalog_count(output, item->space, item->size);
+    } else {
+        output->told += item->size;
+    }
+    output->has_expiry_changes |= item->kind == EFFECT_EXPIRE_AT;
+    if (item->is_replaced) job->output_replaced += item->size;
+
+    if (item->kind == EFFECT_PUT) {
+        /* The switch finds out which puts still live. */
+        file_catalog_live_add(output, item->space, item->size);
+        buf_append(&job->moves, &(struct compact_move){.from = item->offset},
+                   sizeof(struct compact_move));
+        job->move_counts[job->at]++;
+    } else if (item->kind == EFFECT_EXPIRE_AT && !item->is_replaced) {
+        file_catalog_live_add(output, item->space, item->size);
+    } else if (!item->is_replaced) {
+        job->output_deletes += item->size;
+    }
+}
+
 static enum err copy(struct store *store)
 {
     struct store_compact *job = &store->compact;
@@ -480,11 +552,7 @@ static enum err copy(struct store *store)
         }
         if (err != OK) return err;
         table_add(&job->table, item.revision, &effect, bytes);
-        if (item.kind == EFFECT_DELETE || item.kind == EFFECT_FLUSH) {
-            job->output_deletes += item.size;
-        } else {
-            file_catalog_live_add(job->output, item.space, item.size);
-        }
+        count_copied(store, &item);
         copied += item.size;
         job->item_at++;
     }

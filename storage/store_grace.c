@@ -163,22 +163,34 @@ static uint64_t marker_weight(const struct store_grace *grace, const struct mani
     return keys + 1;
 }
 
-void store_grace_mark(const struct store_grace *grace, struct manifest *next,
-                      uint64_t compacted_index)
+/* Returns the first index from @index on that a marker can name. */
+static uint64_t segment_end(const struct manifest *manifest, uint64_t index)
 {
+    for (uint32_t i = 0; i < manifest->file_count; i++) {
+        const struct log_file *file = &manifest->files[i];
+        if (!file->is_table && file->last_index >= index) return file->last_index;
+    }
+    return manifest->base_index;
+}
+
+void store_grace_mark(const struct store_grace *grace, struct manifest *next,
+                      uint64_t compacted_index, uint64_t horizon)
+{
+    CHECK(horizon <= next->base_index);
+    const uint64_t index = segment_end(next, horizon);
     uint64_t base_index = 0;
     uint64_t least = UINT64_MAX;
     uint32_t slot = 0;
     for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
         if (next->markers[i] >= compacted_index) next->markers[i] = 0;
     }
-    if (next->file_count == 0 || find_base(next, next->base_index, &base_index)) return;
+    if (next->file_count == 0 || find_base(next, index, &base_index)) return;
     for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
-        if (next->markers[i] == next->base_index) return;
+        if (next->markers[i] == index) return;
         const uint64_t weight = marker_weight(grace, next, next->markers[i]);
         if (weight > least || (weight == least && next->markers[i] > next->markers[slot])) continue;
         least = weight;
         slot = i;
     }
-    next->markers[slot] = next->base_index;
+    next->markers[slot] = index;
 }

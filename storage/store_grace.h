@@ -46,9 +46,9 @@ void store_grace_release(struct store_grace *grace);
 /* Compaction would have nothing to do even if no file were held. */
 void store_grace_caught_up(struct store_grace *grace);
 /* Updates the markers of the @next manifest, in which the files from @compacted_index on (UINT64_MAX: none) may have
- * lost values. */
+ * lost values that entries up to @horizon have replaced. */
 void store_grace_mark(const struct store_grace *grace, struct manifest *next,
-                      uint64_t compacted_index);
+                      uint64_t compacted_index, uint64_t horizon);
 
 static inline bool store_grace_holds(const struct store_grace *grace, const struct log_file *file)
 {

@@ -15,6 +15,7 @@
 #include "storage/store.h"
 #include "storage/store_changes.h"
 #include "storage/store_compact.h"
+#include "storage/store_history.h"
 #include "storage/store_past.h"
 #include "storage/store_scrub.h"
 #include "storage/store_space.h"
@@ -71,10 +72,6 @@ struct store_tidy {
     uint64_t retired;  /* count of retirements */
     disk_file opened;  /* for a trim; -1: none */
     uint32_t chores;   /* files to be trimmed or removed */
-    /* Retired files that wait for the log to forget what died before they were retired */
-    uint32_t held;
-    uint64_t request_size;
-    uint64_t looked_index; /* the first entry of the log when they were looked at last */
 };
 
 /* Manifests whose files somebody reads, oldest first. */
@@ -114,6 +111,7 @@ struct store {
     struct store_seal seal;
     struct file_catalog catalog; /* all files but the spare */
     struct store_compact compact;
+    struct store_history history;
     struct store_tidy tidy;
     struct store_pins pins;
     uint64_t user_written; /* bytes of keys and values in the effects that were applied */

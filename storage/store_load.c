@@ -328,6 +328,7 @@ static enum err load_all(struct load *load)
 {
     struct store *store = load->store;
     enum err err = load_manifest(load);
+    if (err == OK) store_history_open(store);
     for (uint32_t i = 0; err == OK && i < store->manifest.file_count; i++) {
         err = load_file(load, &store->manifest.files[i]);
     }
@@ -337,10 +338,6 @@ static enum err load_all(struct load *load)
     store->applied_index = store->manifest.base_index;
     witness_init(&store->witness, store->applied_index, spaces_hash(&store->spaces));
     store->stamp_ms = store->manifest.stamp_ms;
-    for (uint32_t i = 0; i < store->manifest.file_count; i++) {
-        /* What compaction left out is gone, and when it died is not known any more: up to the base, in any case. */
-        if (store->manifest.files[i].is_table) store->removed_index = store->manifest.base_index;
-    }
 
     err = load_ballot(load);
     if (err != OK) return err;
@@ -385,6 +382,7 @@ enum err store_load(struct store *store, struct store_plan *plan, struct buf *me
         write_hints(&load);
         install_clean(&store->install, &store->manifest);
         trim_later(store);
+        store_history_follow_log(store);
     }
     buf_close(&load.rebuilt);
     return err;

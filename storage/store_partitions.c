@@ -7,6 +7,8 @@
 
 #define SORT_SIZE 20u /* Bytes per key for sorting (keysort.h), which later hold the trees. */
 #define EFFECT_SIZE_TYPICAL 256u /* Used to estimate the number of effects. */
+/* The lists of replaced effects may take this fraction of the index's limit, a little more than after startup. */
+#define HISTORY_SHARE 12u
 
 void store_partitions_begin(struct store_partitions *partitions, struct store *store,
                             uint32_t pass_count)
@@ -32,6 +34,7 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
         partition->catalog = i == 0 ? &store->catalog : &partition->own;
         spaces_bulk_begin(partition->spaces, expected);
         if (i == 0) continue;
+        partition->own.horizon = store->catalog.horizon;
         for (uint32_t k = 0; k < store->manifest.file_count; k++) {
             (void)file_catalog_add(&partition->own, &store->manifest.files[k]);
         }
@@ -53,11 +56,11 @@ void store_partitions_select(struct store_partitions *partitions, uint32_t pass)
 static void apply_one(struct store_partition *partition, struct file_info *file,
                       const struct hint_entry *entry)
 {
-    const bool is_flushed = entry->revision <
-                                partition->flush_revisions[space_database(entry->space)] &&
-                            entry->kind != EFFECT_FLUSH;
-    if (is_flushed) {
-        file->told += align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
+    const uint64_t flush_revision = partition->flush_revisions[space_database(entry->space)];
+    if (entry->revision < flush_revision && entry->kind != EFFECT_FLUSH) {
+        const uint64_t size = align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
+        file->told += size;
+        file_catalog_replaced(partition->catalog, file, revision_index(flush_revision), size);
         if (reserved_in(entry->space, entry->key)) store_note_reserved(partition->store, entry);
     } else if (partition->number == 0) {
         store_apply_entry(partition->store, file, entry);
@@ -67,7 +70,8 @@ static void apply_one(struct store_partition *partition, struct file_info *file,
         if (reserved_in(entry->space, entry->key)) store_note_reserved(partition->store, entry);
     } else { /* The first partition applies the rest of the flush. */
         spaces_flush(partition->spaces, space_database(entry->space));
-        file_catalog_flush(partition->catalog, space_database(entry->space));
+        file_catalog_flush(partition->catalog, space_database(entry->space),
+                           revision_index(entry->revision));
     }
 }
 
@@ -196,12 +200,29 @@ static enum err readahead_end(struct store_partitions *partitions, struct buf *b
     return ahead->op.result;
 }
 
+/* The start of the retained log is not known yet, and the last compaction may have been long before it. */
+static void fit_history(struct store_partitions *partitions)
+{
+    struct store *store = partitions->store;
+    const uint64_t size_max = store->config.startup->size_max / HISTORY_SHARE + MIB;
+    for (;;) {
+        uint64_t size = store->history.flushes.size;
+        for (uint32_t i = 0; i < partitions->count; i++)
+            size += partitions->list[i].catalog->replaced_memory;
+        if (size <= size_max || !store_history_release_segment(store)) return;
+
+        for (uint32_t i = 1; i < partitions->count; i++)
+            file_catalog_advance(&partitions->list[i].own, store->catalog.horizon);
+    }
+}
+
 static enum err apply(struct store_partitions *partitions, const struct log_file *file)
 {
     struct file_info *shelved = file_catalog_find(&partitions->store->catalog, file->number);
     shelved->items = partitions->list[0].reader.entry_count;
     shelved->hint_size = partitions->list[0].reader.file_size;
     run_parallel(partitions, apply_partition);
+    fit_history(partitions);
     enum err err = OK;
     for (uint32_t i = 0; i < partitions->count; i++) {
         hint_reader_close(&partitions->list[i].reader);
@@ -264,16 +285,23 @@ uint64_t store_partitions_memory(struct store_partitions *partitions, uint64_t s
     return size;
 }
 
-static void add_counts(struct file_catalog *catalog, const struct file_catalog *partition)
+static void add_counts(struct file_catalog *catalog, struct file_catalog *partition)
 {
     for (uint32_t i = 0; i < partition->count; i++) {
-        struct file_info *file = file_catalog_find(catalog, partition->files[i]->file.number);
+        struct file_info *part = partition->files[i];
+        struct file_info *file = file_catalog_find(catalog, part->file.number);
         SPACES_EACH(space, SPACES_OF_KEYS) {
-            file_catalog_live_add(file, space, partition->files[i]->live_of[space_database(space)]);
+            const uint32_t database = space_database(space);
+            file_catalog_live_add(file, space, part->live_of[database]);
+            file->unflushed_of[database] += part->unflushed_of[database];
         }
-        file->deletes += partition->files[i]->deletes;
-        file->told += partition->files[i]->told;
+        file->deletes += part->deletes;
+        file->told += part->told;
+        file->has_expiry_changes |= part->has_expiry_changes;
+        while (part->replaced.first != NULL) replaced_move(&part->replaced, &file->replaced);
     }
+    catalog->replaced_memory += partition->replaced_memory;
+    partition->replaced_memory = 0;
 }
 
 /* Merges the other partitions' keydirs for @space into the first partition. */
@@ -293,7 +321,7 @@ static void join(struct store_partitions *partitions)
 {
     struct spaces *spaces = &partitions->store->spaces;
     for (uint32_t i = 1; i < partitions->count; i++) {
-        const struct store_partition *partition = &partitions->list[i];
+        struct store_partition *partition = &partitions->list[i];
         SPACES_EACH(space, partition->spaces->made) (void)spaces_keydir(spaces, space);
         add_counts(&partitions->store->catalog, &partition->own);
     }

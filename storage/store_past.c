@@ -257,7 +257,7 @@ static void lose(struct store_past *past, enum err why)
 /* Call this once the past has seen all applied entries. Elements need no check, because their key is read first. */
 static bool is_incomplete(const struct store_past *past)
 {
-    if (past->is_physical || past->has_met_commit || space_has_elements(past->space)) return false;
+    if (past->has_met_commit || space_has_elements(past->space)) return false;
     return store_range_is_locked(past->store, space_database(past->space), past->keys.from,
                                  past->keys.to);
 }
@@ -330,6 +330,18 @@ struct store_past *store_past_open_best_effort(struct store *store, uint16_t spa
     return past;
 }
 
+struct store_past *store_past_open_previous(struct store *store, uint16_t space, uint64_t revision,
+                                            uint64_t previous_revision, struct slice from,
+                                            struct slice to)
+{
+    CHECK(revision_index(previous_revision) > 0);
+    struct store_past *past = open_past(store, space, revision - 1, from, to, false, 0);
+    if (past == NULL) return NULL;
+    past->previous_revision = previous_revision;
+    past->wants_values = past->is_best_effort = past->keys.keeps_expired = true;
+    return past;
+}
+
 struct store_past *store_past_open_snapshot(struct store *store, uint16_t space, struct slice from,
                                             struct slice to)
 {
@@ -391,6 +403,7 @@ void store_pasts_note(struct store *store, const struct hint_entry *entry)
     for (struct list *at = store->pasts.next; at != &store->pasts; at = at->next) {
         struct store_past *past = past_at(at);
         if (past->state != STORE_PAST_RESOLVE && past->state != STORE_PAST_READY) continue;
+        if (past->previous_revision != 0) continue;
         if (is_flushed_by(past, entry->kind, entry->space)) {
             lose(past, ERR_NOT_FOUND); /* What was there is told by nothing any more. */
             continue;
@@ -417,7 +430,7 @@ static void scan_effect(struct store_past *past, const struct effect *effect, ui
     if (revision <= past->keys.revision) return;
     if (prewrite_is_commit(effect)) past->has_met_commit = true;
     if (effect->space != past->space) return;
-    if ((effect->flags & EFFECT_FLAG_ROLLED) != 0 && !past->has_met_commit && !past->is_physical) {
+    if ((effect->flags & EFFECT_FLAG_ROLLED) != 0 && !past->has_met_commit) {
         past_include(&past->keys, revision);
     } else {
         past_note_effect(&past->keys, effect, revision);
@@ -526,7 +539,8 @@ void store_scan_begin(struct store *store, struct store_scan *scan, uint64_t fir
             add_file(scan, first_index, &file->file, file->hint_size == 0 && segment != NULL);
             break;
         case FILE_RETIRED:
-            if (file->was_sealed && file->handle >= 0)
+            if (file->was_sealed && file->handle >= 0 &&
+                scan->revision < revision_of(file->retired_index, BATCH_EFFECTS_MAX))
                 add_file(scan, first_index, &file->file, false);
             break;
         case FILE_MAKING: break;
@@ -659,16 +673,24 @@ static void resolve_begin(struct store_past *past)
     store_records_close(past->store, &past->records);
     past->scan.visit = offer;
     past->scan.context = past;
+    past->scan.revision = past->keys.revision;
     store_scan_begin(past->store, &past->scan, 0, revision_index(past->keys.wanted_max));
     past->state = STORE_PAST_RESOLVE;
 }
 
-/* If the scan misses a file that was needed, is_gone() knows. */
 static enum err resolve(struct store_past *past, int64_t *budget)
 {
     while (past->keys.wanting > 0 && store_scan_has_more(&past->scan)) {
         const enum err err = store_scan_file(past->store, &past->scan, budget);
         if (err != OK) return err;
+        if (!past->scan.has_missed_file) continue;
+
+        /* The pin is void, and the file's values are now in a table that the scan does not list. */
+        store_scan_end(&past->scan);
+        past_restart(&past->keys);
+        begin(past);
+        *budget = 0;
+        return ERR_AGAIN;
     }
     store_scan_end(&past->scan);
     past_settle(&past->keys);
@@ -687,6 +709,7 @@ static bool may_lack_files(const struct store_past *past)
 
 static bool is_gone(const struct store_past *past)
 {
+    if (past->previous_revision != 0) return false;
     if (may_lack_files(past) && !past->is_best_effort) return true;
     return past->keys.revision < past->store->flush_revisions[space_database(past->space)];
 }
@@ -702,7 +725,13 @@ static enum err go_on(struct store_past *past, int64_t *budget)
     if (past->state == STORE_PAST_SCAN || past->state == STORE_PAST_RESOLVE) {
         if (is_gone(past)) return ERR_NOT_FOUND;
     }
-    if (past->state == STORE_PAST_SCAN) {
+    if (past->state == STORE_PAST_SCAN && past->previous_revision != 0) {
+        const struct effect change = {.kind = EFFECT_PUT,
+                                      .key = past->keys.from,
+                                      .previous_revision = past->previous_revision};
+        past_note_effect(&past->keys, &change, past->keys.revision + 1);
+        resolve_begin(past);
+    } else if (past->state == STORE_PAST_SCAN) {
         err = scan_changes(past, budget);
         if (err != OK) return err;
         if (is_incomplete(past)) return ERR_LOCKED;
@@ -732,10 +761,9 @@ enum err store_past_step(struct store_past *past, int64_t *budget)
 bool store_has_value(struct store *store, const struct keydir_entry *entry)
 {
     const struct keydir_info info = keydir_info(entry);
-    disk_file handle = -1;
-    uint64_t used = 0;
-    return info.is_inline ||
-           store_file_handle(store, info.place.file, &handle, &used) != ERR_NOT_FOUND;
+    if (info.is_inline) return true;
+    const struct file_info *file = file_catalog_find(&store->catalog, info.place.file);
+    return file != NULL && (file->state != FILE_RETIRED || file->handle >= 0);
 }
 
 bool store_past_keeps(const struct store_past *past, const struct keydir_entry *entry)

@@ -1,6 +1,6 @@
 /* store_past.h - reading what was: entries of the log in the background, and the keys at a revision.
  *
- * Whole entries stay readable as long as `retention` keeps them, and the newest value of each key for ever. From the
+ * Whole entries stay readable as long as `retention` keeps them, and so do the values that they replaced. From the
  * oldest revision that is kept on everything can be told: what a key was before a change, each entry names (the
  * revision that the key had before), and where the value of that revision lies the hints of the files say.
  *
@@ -23,7 +23,7 @@
 #define STORE_PASTS_SIZE (64u * 1024u * 1024u) /* and memory of their undo maps together */
 
 /* Revisions of @database from this one on can be asked for. It only grows: with what retention drops, with what
- * compaction removed, with a flush or swap, and with a start or an installed base that has tables. */
+ * compaction removed, and with a flush or swap. */
 uint64_t store_oldest_revision(const struct store *store, uint32_t database);
 /* The retained log names every key of the stored @database that has changed after this revision. */
 uint64_t store_first_logged_revision(const struct store *store, uint32_t database);
@@ -74,6 +74,8 @@ struct store_scan {
     void (*visit)(void *context, const struct hint_entry *entry, struct place place);
     void *context;
     bool is_oldest_first; /* The order of the files. The effects of a file are in log order. */
+    /* Optional: the state that is sought. A replaced file is skipped if its table has all of that state. */
+    uint64_t revision;
     bool has_missed_file; /* A file was removed before the scan had read it. */
     struct buf files; /* The remaining files, as struct store_past_file; the next one is last. */
     uint64_t last_index;
@@ -97,7 +99,7 @@ void store_scan_end(struct store_scan *scan);
 
 /* The files have every version of a key that was overwritten, deleted or flushed after this entry. */
 uint64_t store_compacted_index(const struct store *store);
-/* False if the value of @entry was in a file that has been removed. */
+/* False if the value of @entry was in a file that compaction has removed. */
 bool store_has_value(struct store *store, const struct keydir_entry *entry);
 
 /* ---- the keys at a revision -------------------------------------------------------------------------- */
@@ -114,12 +116,11 @@ struct store_past {
     struct store *store; /* NULL: it was closed, the past means nothing any more. */
     uint16_t space;
     enum store_past_state state;
-    enum err why;      /* LOST: the error. */
-    bool wants_values; /* Else only keys are asked for. */
-    /* Later rolled effects are undone like any others. The caller may set this before the first step. */
-    bool is_physical;
-    bool is_best_effort; /* See store_past_open_best_effort(). */
-    bool is_snapshot;    /* See store_past_open_snapshot(). */
+    enum err why;               /* LOST: the error. */
+    bool wants_values;          /* Else only keys are asked for. */
+    uint64_t previous_revision; /* See store_past_open_previous(); otherwise 0. */
+    bool is_best_effort;        /* See store_past_open_best_effort(). */
+    bool is_snapshot;           /* See store_past_open_snapshot(). */
     bool has_met_commit; /* The scan has passed the commit record of a later large transaction. */
     uint64_t pin;
     uint64_t next;      /* Entry of the log to look at next. */
@@ -138,6 +139,11 @@ struct store_past *store_past_open(struct store *store, uint16_t space, uint64_t
  * should set past.selection. It never returns a wrong value: the log names the revision of each. */
 struct store_past *store_past_open_best_effort(struct store *store, uint16_t space,
                                                uint64_t revision);
+/* Like store_past_open() for the only key from @from to @to, just before its change at @revision, which replaced
+ * @previous_revision. It reads no later entries, so neither they nor a flush matter. The key may have expired. */
+struct store_past *store_past_open_previous(struct store *store, uint16_t space, uint64_t revision,
+                                            uint64_t previous_revision, struct slice from,
+                                            struct slice to);
 /* Opens the present for random access (past.h), with ranks in a space of elements. The caller limits the number and the
  * memory of these. It takes no steps, and is usable while its state is STORE_PAST_READY and its pin holds. */
 struct store_past *store_past_open_snapshot(struct store *store, uint16_t space, struct slice from,

@@ -71,7 +71,11 @@ enum err store_repair_item(struct store *store, const struct compact_item *item,
                               .expiry_ms = item->expiry_ms,
                               .key = key};
     if (item->kind == EFFECT_PUT) {
-        if (!is_needed(store, item, key, &info)) return ERR_NOT_FOUND;
+        if (!is_needed(store, item, key, &info)) {
+            /* Peers supply only current values, so earlier states lose this one. */
+            store_history_release_all(store);
+            return ERR_NOT_FOUND;
+        }
         const enum err err = value_from(store, &info, &effect->value);
         if (err == ERR_AGAIN) {
             ask_ahead(store, end);

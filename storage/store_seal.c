@@ -93,8 +93,8 @@ static void manifest_submit(struct store *store, uint32_t begin, uint32_t end)
     if (end > begin) index = store->log.segments[end - 1]->file.last_index;
     struct manifest *next = &seal->next;
     manifest_copy(next, &store->manifest);
-    store_grace_mark(&store->compact.grace, next,
-                     UINT64_MAX); /* An older release may have written it. */
+    /* An older release may have written it. */
+    store_grace_mark(&store->compact.grace, next, UINT64_MAX, next->base_index);
     next->cluster_id = store->config.cluster_id;
     next->shard = store->config.shard;
     next->number = store->manifest.number + 1;
@@ -249,6 +249,7 @@ static void retention_apply(struct store *store)
         first = file->last_index + 1;
     }
     if (first > store->log.first_index) log_drop_prefix(&store->log, first);
+    store_history_follow_log(store);
 }
 
 /* What was kept for a peer goes with the next base. While little is written that may be far away, so it is made. */

@@ -11,7 +11,8 @@ static uint64_t flush_held(struct store *store)
     for (uint32_t i = 0; i < store->manifest.file_count; i++) {
         const struct log_file *file = &store->manifest.files[i];
         if (!store_grace_holds(&store->compact.grace, file)) break;
-        const uint64_t live = file_catalog_find(&store->catalog, file->number)->live;
+        const struct file_info *info = file_catalog_find(&store->catalog, file->number);
+        const uint64_t live = info->live + file_catalog_replaced_size(info);
         if (file->last_index < store->log.first_index && live < file->used)
             size += file->used - live;
     }
@@ -35,6 +36,7 @@ struct store_compaction store_compaction(struct store *store)
         .live = file_catalog_live(&store->catalog),
         .garbage = store_compact_garbage(store),
         .flush_held = flush_held(store),
+        .history = store_history_size(store),
     };
     return stats;
 }
@@ -56,6 +58,7 @@ bool store_yield(struct store *store, uint64_t count)
 {
     const uint64_t size = manifest_files_size(&store->manifest);
     store_grace_release(&store->compact.grace);
+    store_history_release_all(store);
     store->compact.looked_count = UINT64_MAX;
     /* Change feeds and archivers need the log, and the receiver's disk may be full for good. */
     if (count == 0 || (count & (count - 1)) != 0 ||
@@ -166,7 +169,10 @@ bool store_is_space_low(const struct store *store)
 void store_set_rates(struct store *store, const struct store_rates *rates)
 {
     /* What was kept goes at once, as when a peer no longer needs it: a full disk may be waiting for that space. */
-    if (rates->retention_size < store->config.retention_size) store->is_released = true;
+    if (rates->retention_size < store->config.retention_size) {
+        store->is_released = true;
+        store->compact.looked_count = UINT64_MAX;
+    }
     store->config.retention_size = rates->retention_size;
     store->config.compaction_rate = rates->compaction_rate;
     if (store->config.scrub_rate == rates->scrub_rate) return;

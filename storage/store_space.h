@@ -25,6 +25,7 @@ struct store_compaction {
     uint64_t live;            /* bytes of effects in force, in all files */
     uint64_t garbage;         /* what compacting could give back now, about */
     uint64_t flush_held;      /* bytes of garbage that are kept to undo a flush, about */
+    uint64_t history;         /* bytes of replaced values that the retained log needs, about */
     struct latency durations; /* of the jobs */
 };
 struct store_compaction store_compaction(struct store *store);
@@ -41,8 +42,9 @@ struct store_held_flushes {
 };
 
 struct store_held_flushes store_held_flushes(const struct store *store);
-/* Gives up optional data, because a snapshot from or for this replica does not fit on a disk. The grace period always
- * ends. If the @count of such calls is a power of two and there is much garbage, this also compacts and returns true.
+/* Gives up optional data, because a snapshot from or for this replica does not fit on a disk. The grace period and
+ * the replaced values always go.
+ * If the @count of such calls is a power of two and there is much garbage, this also compacts and returns true.
  * The retained log then goes with the next base. */
 bool store_yield(struct store *store, uint64_t count);
 

@@ -4,9 +4,6 @@
 #include "storage/store_inner.h"
 #include "storage/table.h"
 
-/* Files held for old values may use the retention size divided by this number. */
-#define HELD_SHARE 4u
-
 static void store_tidy_done(struct disk_op *op)
 {
     struct store_tidy *tidy = op->owner;
@@ -34,66 +31,13 @@ void store_file_retire(struct store *store, struct file_info *file)
     file->wants_trim = false;
     file->state = FILE_RETIRED;
     file->retired = ++store->tidy.retired;
-    file->retired_index = store->applied_index;
-    /* Who asks for everything to be compacted wants the space now. */
-    file->is_held = file->was_sealed && !store->compact.is_forced;
-    if (file->is_held) {
-        store->tidy.held++;
-        store->tidy.request_size += file->size;
-        store->tidy.looked_index = 0;
-    } else {
-        store->tidy.chores++;
-    }
+    store->tidy.chores++;
     store_pins_limit(store);
-}
-
-/* The held file that was retired first. */
-static struct file_info *held_first(const struct store *store)
-{
-    struct file_info *first = NULL;
-    for (uint32_t i = 0; i < store->catalog.count; i++) {
-        struct file_info *file = store->catalog.files[i];
-        if (file->state != FILE_RETIRED || !file->is_held) continue;
-        if (first == NULL || file->retired < first->retired) first = file;
-    }
-    return first;
-}
-
-/* Behind a flush of each database nobody can ask for what is in @file. */
-static bool is_flushed(const struct store *store, const struct file_info *file)
-{
-    SPACES_EACH(space, store->spaces.made) {
-        const uint64_t flushed = store->flush_revisions[space_database(space)];
-        if (file->file.last_index >= revision_index(flushed)) return false;
-    }
-    return true;
-}
-
-/* Old values stay readable (store_past.h) as long as the log tells of their end, but only in so much space beside the
- * log's window, and not on a full disk. */
-static NOINLINE void release_held(struct store *store)
-{
-    struct store_tidy *tidy = &store->tidy;
-    const bool is_full = log_nospace(&store->log);
-    if (tidy->looked_index == store->log.first_index && !is_full) return;
-    const uint64_t held_max = store->config.retention_size / HELD_SHARE;
-    tidy->looked_index = store->log.first_index;
-    while (tidy->held > 0) {
-        struct file_info *file = held_first(store);
-        const bool is_over = tidy->request_size > held_max;
-        const bool is_void = file->retired_index < store->log.first_index ||
-                             is_flushed(store, file);
-        if (!is_void && !is_over && !is_full) return;
-        file->is_held = false;
-        tidy->held--;
-        tidy->request_size -= file->size;
-        tidy->chores++;
-    }
 }
 
 static bool is_removable(const struct store *store, const struct file_info *file)
 {
-    if (file->state != FILE_RETIRED || file->retired == 0 || file->is_held) return false;
+    if (file->state != FILE_RETIRED || file->retired == 0) return false;
     if (store_file_pinned(store, file)) return false;
     return file->readers == 0 && !store_is_read(store, file->file.number);
 }
@@ -188,7 +132,6 @@ static bool has_cleanup_work(const struct store_tidy *tidy)
 void store_tidy_turn(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
-    if (tidy->held > 0) release_held(store);
     if (tidy->is_busy && !tidy->is_done) return;
     if (tidy->is_busy) result(store);
     if (!has_cleanup_work(tidy)) return;

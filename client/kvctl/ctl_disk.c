@@ -96,7 +96,7 @@ static const char *const file_numbers[] = {"number", "size",  "used", "hint",   
 static const char *const node_numbers[] = {
     "disk_bytes",    "free_bytes",   "live",       "garbage",       "compacting",
     "forced",        "jobs",         "bytes_read", "bytes_written", "bytes_freed",
-    "total_written", "user_written", "flush_held"};
+    "total_written", "user_written", "flush_held", "history"};
 
 static void put_disk_json(const struct ctl *ctl, const char *name, const struct kv_reply *disk)
 {
@@ -191,10 +191,16 @@ static void put_disk_text(const struct ctl *ctl, const char *name, const struct 
         ctl_size_text(ctl_field_number(disk, "total_written"), size[4]), is_much ? " (" : "",
         is_much ? ctl_field_text(disk, "write_amplification") : "",
         is_much ? " for each byte of keys and values)" : "");
-    if (ctl_field_number(disk, "flush_held") == 0) return;
-    (void)printf(
-        "%s is kept for flush-grace, to undo a recent flush; `kvctl compact` discards it\n",
-        ctl_size_text(ctl_field_number(disk, "flush_held"), size[0]));
+    if (ctl_field_number(disk, "flush_held") > 0) {
+        (void)printf(
+            "%s is kept for flush-grace, to undo a recent flush; `kvctl compact` discards it\n",
+            ctl_size_text(ctl_field_number(disk, "flush_held"), size[0]));
+    }
+    if (ctl_field_number(disk, "history") > 0) {
+        (void)printf("%s of replaced values is kept for feeds, history and undo; a lower retention "
+                     "releases it\n",
+                     ctl_size_text(ctl_field_number(disk, "history"), size[0]));
+    }
 }
 
 enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args)
@@ -230,11 +236,12 @@ struct compacted {
     uint64_t written; /* likewise since its start, as of the last reply */
 };
 
-/* Garbage in files that compaction leaves alone, since peers that lag may ask for their entries. */
+/* Garbage in files that compaction leaves alone, since peers that lag may ask for their entries, and the values
+ * that those entries replaced. */
 static uint64_t kept_garbage(const struct kv_reply *disk)
 {
     const struct kv_reply *files = ctl_field(disk, "files");
-    uint64_t kept = 0;
+    uint64_t kept = ctl_field_number(disk, "history");
     for (size_t i = 0; is_list(files) && i < files->count; i++) {
         const struct kv_reply *file = &files->items[i];
         if (ctl_field_number(file, "window") > 0) kept += ctl_field_number(file, "dead");
@@ -324,7 +331,8 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
             (void)fputs("; this ended flush-grace: the flushed data is discarded", stdout);
         if (result.kept > 0) {
             (void)printf("; %s of garbage stays in the newest files: the option retention keeps "
-                         "them for lagging nodes and change feeds; lower it to reclaim them",
+                         "them and the values that they replaced for lagging nodes and change "
+                         "feeds; lower it to reclaim them",
                          ctl_size_text(result.kept, size));
         }
         (void)fputc('\n', stdout);

@@ -442,6 +442,7 @@ static void tell_dead(struct keydir_dead *dead, const struct keydir_entry *entry
     if (dead == NULL) return;
     *dead = (struct keydir_dead){
         .file = entry->file,
+        .offset = entry->offset * PLACE_UNIT,
         .size = (uint32_t)put_size(keydir_entry_key(entry).size, entry->value_size),
         .revision = entry->revision,
     };

@@ -39,6 +39,7 @@ static inline uint32_t keydir_flags(enum key_type type, bool is_packed)
 /* What a change made garbage: a put, as large as it lies on disk. */
 struct keydir_dead {
     uint32_t file;
+    uint32_t offset;
     uint32_t size;     /* 0: nothing. */
     uint64_t revision; /* The key's until then. */
 };

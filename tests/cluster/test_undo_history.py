@@ -162,7 +162,7 @@ class Compaction(UndoTest):
             node.terminate()
             node.start()
             node.wait_serving()
-            self.assertIn("no longer retained", self.kvctl(cluster, "get", "order:7", "--rev", revision - 1, code=REFUSED))
+            self.assertTrue(node.call("KV.GET", "order:7", "AT", revision - 1)[0] == values[0])
             self.assertEqual(self.undo(cluster, "commit", self.commit(cluster, "order:7"))["source"], "nodes")
             self.assertTrue(node.call("MGET", "order:7", "order:299") == values)
 
@@ -177,9 +177,10 @@ class Compaction(UndoTest):
                 except FileNotFoundError:
                     return False
             client.call("SET", "k", value)
-            for _ in range(60):
-                client.call("SET", "churn", os.urandom(50000))
+            for n in range(240):
+                client.call("SET", n, os.urandom(50000))
             client.call("DEL", "k")
+            client.call("DEL", *range(240))  # More than the limit on replaced values.
             self.kvctl(cluster, "compact")
             wait_until("no file has the value", is_removed, 20)
             output = self.kvctl(cluster, "undo", "key", "k", "--yes", code=REFUSED)

@@ -222,8 +222,7 @@ static void watch(int at)
     EXPECT_EQ(ASK(at, "KV.WATCH PREFIX k PREV FROM %" PRIu64, model.start)->kind, RESP_ARRAY);
 }
 
-/* A previous value is null if it is no longer retained, so it may be optional. */
-static void expect_events(int at, bool needs_previous)
+static void expect_events(int at)
 {
     for (struct event *event = model.events; event < model.events + model.event_count;) {
         const struct resp_node *message = receive(at);
@@ -232,8 +231,7 @@ static void expect_events(int at, bool needs_previous)
              row += row->span, event++) {
             EXPECT_EQ(row->count, 6);
             EXPECT_EQ(hash_of(&row[3]), event->value);
-            if (needs_previous || row[5].kind != RESP_NULL)
-                EXPECT_EQ(hash_of(&row[5]), event->previous);
+            EXPECT_EQ(hash_of(&row[5]), event->previous);
             event->revision = (uint64_t)row[4].integer;
             event->message = (uint64_t)message[3].integer;
         }
@@ -244,7 +242,7 @@ static void expect_replay(void)
 {
     await_writes();
     watch(REPLAY);
-    expect_events(REPLAY, true);
+    expect_events(REPLAY);
 }
 
 static void expect_history(uint32_t key)
@@ -288,7 +286,7 @@ static void compare_with_model(void)
 {
     watch(LIVE);
     write_randomly(60);
-    expect_events(LIVE, true);
+    expect_events(LIVE);
     const uint64_t views_size_max = assemblies()->views_size_max;
     restart();
     assemblies()->views_size_max = views_size_max;
@@ -342,7 +340,7 @@ TEST(assembly, values_before_flushes_are_recovered)
         set_range(1, 40, 1, 'b');
         flush();
     }
-    expect_events(LIVE, true);
+    expect_events(LIVE);
     restart();
     expect_replay();
     for (uint32_t key = 0; key < 4; key++) expect_history(key);
@@ -362,7 +360,7 @@ TEST(assembly, chunks_from_before_the_retained_log_are_found)
     watch(LIVE);
     for (uint32_t i = 0; i < 9; i++) set_range(i % 2, 100 * i, 1, 'b');
     delete_key(1);
-    expect_events(LIVE, true);
+    expect_events(LIVE);
     expect_history(0);
     expect_history(1);
 
@@ -372,36 +370,66 @@ TEST(assembly, chunks_from_before_the_retained_log_are_found)
     set_range(2, 800, 1, 'd');
     flush();
     send_line(WRITER, "EXEC");
-    expect_events(LIVE, false);
+    expect_events(LIVE);
     close_node();
 }
 
-TEST(assembly, a_reclaimed_chunk_ends_feeds_and_histories)
+/* Replaces two chunks that are older than the retained log, and whose file is mostly garbage. */
+static void replace_old_chunks(void)
 {
     open_node(100, 512 * KIB);
     set_range(0, 0, 900, 'a');
     for (uint32_t i = 0; i < 40; i++) send_line(WRITER, "SET g%03000u 1", i);
+    for (uint32_t i = 0; i < 40; i++) send_line(WRITER, "DEL g%03000u", i);
+    age_log();
     age_log();
     set_range(0, 0, 1, 'b');
     set_range(0, 500, 1, 'b');
-    for (uint32_t i = 0; i < 40; i++) send_line(WRITER, "DEL g%03000u", i);
+}
+
+static void compact(void)
+{
     await_writes();
     store_compact(store());
     fixture_run(&fixture, 5000);
-    restart();
+    EXPECT_LT(0, store_compacted_index(store()));
+}
+
+TEST(assembly, compaction_keeps_the_chunks_that_the_retained_log_needs)
+{
+    for (uint32_t end = 0; end < 3; end++) {
+        replace_old_chunks();
+        if (end == 1) delete_key(0);
+        if (end == 2) flush();
+        set_range(1, 0, 200, 'c');
+        for (uint32_t round = 0; round < 2; round++) {
+            compact();
+            restart();
+            expect_replay();
+            expect_history(0);
+        }
+        close_node();
+    }
+}
+
+TEST(assembly, a_row_omits_a_string_whose_chunks_had_to_be_released)
+{
+    replace_old_chunks();
+    await_writes();
+    EXPECT_FALSE(store_yield(store(), 0));
+    compact();
 
     const struct resp_node *rows = ASK(READER, "KV.HISTORY k000");
-    EXPECT_EQ(rows->count, 1);
+    EXPECT_EQ(rows->count, 2);
     EXPECT_EQ(hash_of(&rows[4]), hash_of_key(0));
-    watch(REPLAY);
-    const struct resp_node *closed = receive(REPLAY);
-    EXPECT_TRUE(slice_equal(closed[3].text, slice_text("COMPACTED")));
+    EXPECT_TRUE(slice_equal(rows[1 + rows[1].span + 8].text, slice_text("untold")));
 
-    /* A feed can start from the revision that was reported. */
-    model.start = (uint64_t)closed[5].integer;
-    model.event_count = 0;
-    set_range(0, 700, 1, 'c');
-    expect_replay();
+    watch(REPLAY);
+    const struct resp_node *row = receive(REPLAY) + 5;
+    EXPECT_EQ(row[3].kind, RESP_NULL);
+    EXPECT_EQ(row[8].integer, 900);
+    EXPECT_TRUE(slice_equal(row[10].text, slice_text("untold")));
+    EXPECT_EQ(hash_of(receive(REPLAY) + 8), hash_of_key(0));
     close_node();
 }
 
@@ -416,7 +444,7 @@ static uint64_t work_of(uint32_t count, uint32_t key_count, uint32_t batch_count
         set_range(i % key_count, 80 + below(160), 1, (uint8_t)(1 + below(255)));
         if (i % batch_count == 0) await_writes();
     }
-    expect_events(LIVE, true);
+    expect_events(LIVE);
     expect_replay();
     expect_history(0);
     expect_range(model.events[count / 2].revision | UINT16_MAX, false);
@@ -452,7 +480,7 @@ TEST(assembly, a_message_that_is_too_long_omits_its_strings)
         }
         forget_events();
         set_range(0, 0, 1, 'b');
-        expect_events(LIVE, true);
+        expect_events(LIVE);
         close_node();
     }
 }

@@ -161,8 +161,11 @@ TEST(flushes, outcome_is_uncertain_if_a_snapshot_replaces_the_entry)
     for (size_t i = 6; i < sizeof line - 3; i++) line[i] = (char)('a' + shard_random(leader) % 26);
     memcpy(line + sizeof line - 3, "\r\n", 3);
     EXPECT_TEXT(trio_ask(&trio, 1, "CONFIG SET retention 1mb\r\n", 100), "+OK\r\n");
-    for (int i = 0; i < 300 && store_first_index(leader->store) < 10; i++)
-        (void)trio_ask(&trio, 1, line, 50);
+    for (uint64_t round = 0, index = 10; round < 2; round++) {
+        for (int i = 0; i < 300 && store_first_index(leader->store) <= index; i++)
+            (void)trio_ask(&trio, 1, line, 50);
+        index = store_first_index(leader->store);
+    }
     /* The first segment has a live internal key, and would be part of the snapshot. */
     EXPECT_NE(trio_ask(&trio, 1, "KV.COMPACT\r\n", 2000)[0], '-');
     trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = false;

@@ -58,16 +58,21 @@ static bool before(const struct sim_feed_client *client, const struct check_past
     return false;
 }
 
-/* A value before that was told is the one that the log names. None may be told when it is not kept any more. */
+/* The previous value is the one that the log names. */
 static bool previous_fits(struct sim *sim, const struct sim_feed_client *client,
                           const struct resp_node *told, const struct check_past_change *change)
 {
     uint64_t value = 0;
-    if (told->kind == RESP_NULL) return true;
-    if (change->effect.kind == EFFECT_FLUSH || change->effect.previous_revision == 0) return false;
+    const bool is_null = told->kind == RESP_NULL;
+    if (is_null && (strstr(client->words, "PREV") == NULL ||
+                    check_reach_may_omit(&client->epoch.shard->past.reach, change->position)))
+        return true;
+    if (change->effect.kind == EFFECT_FLUSH || change->effect.previous_revision == 0)
+        return is_null;
     if (prng_below(&sim->feeds.prng, 4) != 0) return true; /* It takes long to look up. */
     sim->feeds.previous++;
-    return before(client, change, &value) && hash64(told->text.data, told->text.size) == value;
+    if (!before(client, change, &value)) return is_null;
+    return !is_null && hash64(told->text.data, told->text.size) == value;
 }
 
 /* [kind, key, value, revision, previous, expiry] */
@@ -77,11 +82,12 @@ static bool fits(const struct sim_feed_client *client, const struct resp_node *r
     const struct effect *effect = &change->effect;
     const bool has_key = effect->kind != EFFECT_FLUSH;
     const bool is_put = effect->kind == EFFECT_PUT;
-    if (row->kind != RESP_ARRAY || row->count != 6) return false;
+    if (row->kind != RESP_ARRAY || row->count < 6) return false;
     if (!slice_equal(row[1].text, slice_text(check_past_kind_of(effect)))) return false;
     if (has_key ? !slice_equal(row[2].text, effect->key) : row[2].kind != RESP_NULL) return false;
-    if (is_put && hash64(row[3].text.data, row[3].text.size) != change->value) return false;
-    if (!is_put && row[3].kind != RESP_NULL) return false;
+    if (is_put && !check_past_has_value(&client->epoch.shard->past, row, 6, change, change->value))
+        return false;
+    if (!is_put && (row->count != 6 || row[3].kind != RESP_NULL)) return false;
     return row[4].integer == (int64_t)(change->revision + client->epoch.offset) &&
            check_past_expires(&client->epoch.shard->past, effect, change->revision, row[6].integer);
 }

@@ -358,12 +358,13 @@ static bool is_same(const struct check_past_question *question, const struct res
 }
 
 /* Are all elements of @list arrays of @count? */
-static bool is_table(const struct resp_node *list, uint64_t count)
+static bool is_table(const struct resp_node *list, uint64_t count, uint64_t other_count)
 {
     const struct resp_node *row = list + 1;
     if (list->kind != RESP_ARRAY) return false;
     for (uint64_t i = 0; i < list->count; i++, row += row->span) {
-        if (row->kind != RESP_ARRAY || row->count != count) return false;
+        if (row->kind != RESP_ARRAY || (row->count != count && row->count != other_count))
+            return false;
     }
     return true;
 }
@@ -442,7 +443,7 @@ static bool take_range(struct sim *sim, const struct check_past_question *questi
         sim->counts.ranges_gone++;
         return true;
     }
-    if (!is_table(reply, 3)) return false;
+    if (!is_table(reply, 3, 3)) return false;
     if (past->has_gap || revision_index(revision) > past->last) return true;
     sim->counts.ranges++;
     check_range(sim, question, revision, reply);
@@ -510,15 +511,15 @@ static uint64_t first_kept(const struct sim *sim, const struct check_past_questi
     return node->life == question->life ? store_first_index(core_store(node->core)) : 0;
 }
 
-/* docs/reference/feeds.md: "An old value may need chunks that were written before the retained log. If compaction has
- * reclaimed one, KV.HISTORY ends there". Only a compaction after the change can have done so. */
-static bool may_lack_chunks(const struct sim *sim, const struct check_past_question *question,
-                            const struct check_past_change *change)
+bool check_past_has_value(const struct check_past *past, const struct resp_node *row,
+                          uint64_t count, const struct check_past_change *change, uint64_t hash)
 {
-    const struct store *store = core_store(sim->nodes[question->node].core);
-    return change->effect.kind == EFFECT_PUT &&
+    if (row->count == count)
+        return row[3].kind == RESP_BULK && hash64(row[3].text.data, row[3].text.size) == hash;
+    return row->count == count + 5 && row[3].kind == RESP_NULL &&
+           slice_equal(row[count + 4].text, slice_text("untold")) &&
            effect_type(&change->effect) == KEY_CHUNKED_STRING &&
-           revision_index(change->revision) <= store_compacted_index(store);
+           check_reach_may_omit(&past->reach, change->position);
 }
 
 /* [revision, kind, value, expiry]. Of a key whose changes are not kept any more the present is told, as if it had been
@@ -534,8 +535,8 @@ static bool is_row(const struct check_past *past, const struct resp_node *row,
     if (!is_later && !check_past_expires(past, effect, change->revision, row[4].integer))
         return false;
     if (!slice_equal(row[2].text, slice_text(kind))) return false;
-    if (!has_value) return row[3].kind == RESP_NULL;
-    return row[3].kind == RESP_BULK && hash64(row[3].text.data, row[3].text.size) == value;
+    if (!has_value) return row->count == 4 && row[3].kind == RESP_NULL;
+    return check_past_has_value(past, row, 4, change, value);
 }
 
 static void fail_history(struct sim *sim, const struct check_past_question *question,
@@ -578,8 +579,7 @@ static void check_history(struct sim *sim, const struct check_past_question *que
             fail_history(sim, question, change.revision, "is left out");
             return;
         } else if (first != 0 && index >= first && (told > 0 || !is_later)) {
-            if (told == 0 || !may_lack_chunks(sim, question, &change))
-                fail_history(sim, question, change.revision, "is left out, and it is kept");
+            fail_history(sim, question, change.revision, "is left out, and it is kept");
             return;
         }
     }
@@ -595,7 +595,7 @@ static bool take_history(struct sim *sim, const struct check_past_question *ques
     struct buf offsets = {0}; /* of each change: u64 offset, u64 hash of the value then */
     struct check_past_change change;
     uint64_t value = 0;
-    if (!is_table(reply, 4)) return false;
+    if (!is_table(reply, 4, 9)) return false;
     if (past->has_gap || sim->is_taken) return true;
     if (reply->count > 0 &&
         revision_index((uint64_t)reply[2].integer - question->epoch.offset) > past->last)

@@ -17,14 +17,17 @@
 #include "storage/offsets.h"
 #include "tests/sim/check_owner.h"
 #include "tests/sim/check_chunks.h"
+#include "tests/sim/check_reach.h"
 
 struct keydir;
+struct resp_node;
 struct sim;
 struct sim_shard;
 
 #define CHECK_PAST_TOLD_MAX 5u
 
 struct check_past {
+    struct check_reach reach;
     struct check_chunks chunks; /* A large transaction changes them at its commit record. */
     struct buf arrivals; /* Chunked strings of a migration: u64 offset in `changes`, metadata. */
     struct buf
@@ -76,6 +79,9 @@ bool check_past_change_at(const struct check_past *past, uint64_t offset,
  * node that has restarted since then may know only a later offset of that clock (storage/offsets.h). */
 bool check_past_expires(const struct check_past *past, const struct effect *effect,
                         uint64_t revision, int64_t told);
+/* True if @row has @count items and a value with that @hash, or rightly omits the string of @change. */
+bool check_past_has_value(const struct check_past *past, const struct resp_node *row,
+                          uint64_t count, const struct check_past_change *change, uint64_t hash);
 /* As KV.WATCH and KV.HISTORY call it. */
 const char *check_past_kind_of(const struct effect *effect);
 

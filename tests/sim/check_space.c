@@ -49,8 +49,11 @@ static uint64_t bound_of(const struct sim_node *node, const struct figures *figu
     const uint64_t files = FILES_MAX + 8 * figures->live / node->config.segment_size;
     const bool keeps_padding = core_store(node->core)->config.padded_size > 0;
     const uint64_t window = node->config.retention_size * (keeps_padding ? 8 : 1);
+    const uint64_t history_max = 2 * (node->config.retention_size + node->config.segment_size);
+    uint64_t history = store_history_size(core_store(node->core));
+    if (history > history_max) history = history_max;
     /* What is needed is values and overhead, and compaction sets in at one and a half times that. */
-    return 2 * figures->live + figures->hints + window + 3 * segment +
+    return 2 * (figures->live + history) + figures->hints + window + 4 * segment +
            files * FILE_OVERHEAD * 3 / 2;
 }
 

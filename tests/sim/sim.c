@@ -401,6 +401,7 @@ static void check_node(struct sim *sim, struct sim_node *node)
     check_log_turn(sim, node);
     check_majority_turn(sim, node);
     check_lease_turn(sim, node);
+    check_reach_turn(sim, node, &node->shard->past.reach);
     check_member_turn(sim, node);
     if (core_refused(node->core) && !node->is_outdated && !node->has_stranger) {
         sim_fail(sim, "n%u is refused by others, although it has its own disk", node->number + 1);

@@ -225,6 +225,7 @@ TEST(store_past, a_best_effort_view_finds_what_compaction_has_left_and_no_other_
             shoot();
             model_idle(&model);
         }
+        EXPECT_FALSE(store_yield(model.store, 0));
         store_compact(model.store);
         model_idle(&model);
         for (uint32_t i = 0; i < shot_count; i++) {

@@ -102,7 +102,8 @@ TEST(store_space, random_overwrites_take_twice_what_lives_and_little_more_is_wri
     for (uint32_t i = 0; i < 2000; i++) {
         space_write(EFFECT_PUT, 0, 50, true);
         space_turns(30);
-        const uint64_t bound = 2 * space_live() + model.config.retention_size + 3 * SPACE_SEGMENT;
+        /* The retained log has replaced its own size in values. */
+        const uint64_t bound = 2 * (space_live() + model.config.retention_size) + 4 * SPACE_SEGMENT;
         const uint64_t used = store_stats(model.store).disk_size;
         if (i > 200 && used > worst) worst = used;
         if (i > 200) EXPECT_LE(used, bound);
@@ -293,8 +294,9 @@ TEST(store_space, deletes_go_once_nothing_is_left_that_they_hide)
         space_turns(20);
     }
     space_turns(2000);
-    EXPECT_LE(store_stats(model.store).disk_size,
-              model.config.retention_size + 3 * SPACE_SEGMENT + 20 * 400);
+    /* The retained log and the horizon's segment, their hints, the active segment and the spare. */
+    const uint64_t sealed = model.config.retention_size + 2 * SPACE_SEGMENT;
+    EXPECT_LE(store_stats(model.store).disk_size, sealed + sealed / 8 + 2 * SPACE_SEGMENT);
     space_restart();
     store_close(model.store);
     model_close(&model);
@@ -312,7 +314,7 @@ TEST(store_space, changes_of_expiry_do_not_pile_up)
     const uint64_t used = store_stats(model.store).disk_size;
     print_message("live %llu, on disk %llu\n", (unsigned long long)space_live(),
                   (unsigned long long)used);
-    EXPECT_LE(used, 2 * space_live() + model.config.retention_size + 3 * SPACE_SEGMENT);
+    EXPECT_LE(used, 2 * space_live() + model.config.retention_size + 4 * SPACE_SEGMENT);
     space_restart();
     EXPECT_EQ(keydir_expiring(store_keys(model.store)), 1000);
     store_close(model.store);
@@ -383,7 +385,7 @@ TEST(store_space, forced_it_gives_back_all_that_it_can)
 {
     space_start(5);
     for (uint32_t i = 0; i < SPACE_KEYS; i += 50) space_write(EFFECT_PUT, i, 50, false);
-    for (uint32_t i = 0; i < 25; i++) space_write(EFFECT_PUT, 0, 50, true);
+    for (uint32_t i = 0; i < 40; i++) space_write(EFFECT_PUT, 0, 50, true);
     model_idle(&model);
     EXPECT_EQ(figures().jobs, 0);
     EXPECT_LT(SPACE_SEGMENT / 2, figures().garbage);

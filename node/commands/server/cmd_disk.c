@@ -61,7 +61,7 @@ void cmd_kv_disk(struct eval *eval)
     char amplification[24];
     (void)snprintf(amplification, sizeof amplification, "%" PRIu64 ".%02u", hundredths / 100,
                    (unsigned)(hundredths % 100));
-    resp_put_map(eval->out, 16, eval->protocol);
+    resp_put_map(eval->out, 17, eval->protocol);
     eval_field(eval, "node", core->identity->name);
     eval_field_int(eval, "disk_bytes", store_stats(store).disk_size);
     eval_field_int(eval, "free_bytes", available);
@@ -83,6 +83,7 @@ void cmd_kv_disk(struct eval *eval)
     resp_put_array(eval->out, listing.count);
     listing.is_counting = false;
     store_files(store, list_file, &listing);
+    eval_field_int(eval, "history", compaction.history);
 }
 
 void cmd_kv_compact(struct eval *eval)

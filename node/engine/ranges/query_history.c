@@ -38,7 +38,7 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
     const enum err err = change_is_chunked(effect)
                              ? query_assemble(query, eval, read_at, &value, budget)
                              : OK;
-    const bool is_omitted = err == ERR_TOO_BIG;
+    const bool is_omitted = assembly_is_omitted(err);
     if (err != OK && !is_omitted) return err;
 
     if (query->options.has_time) {

@@ -242,6 +242,9 @@ static const struct metric persistence[] = {
     {GAUGE(.info = "garbage_bytes", .metric = "garbage_bytes", BYTES, SPACE(garbage),
            .help = "Estimated bytes that compaction could reclaim now.",
            .act = "If above `live_bytes` for an hour, raise `compaction-rate`")},
+    {GAUGE(.info = "history_bytes", .metric = "history_bytes", BYTES, SPACE(history),
+           .help = "Estimated bytes of replaced values that are kept outside the retained log, for "
+                   "feeds, history and undo.")},
     {COUNTER(.info = "written_bytes_total", .metric = "bytes_written_total", BYTES,
              SPACE(total_written), .help = "Bytes written to all data files.")},
     {COUNTER(.info = "written_bytes_user", .metric = "user_bytes_total", BYTES, SPACE(user_written),

@@ -56,6 +56,11 @@ uint64_t assembly_row_limit(const struct core *core);
 enum err assembly_read(struct core *core, struct assembly *assembly,
                        const struct assembly_request *request, struct slice *value,
                        int64_t *budget);
+/* True if a row reports the string's size instead. One string never ends a feed or a history. */
+static inline bool assembly_is_omitted(enum err result)
+{
+    return result == ERR_TOO_BIG || result == ERR_NOT_FOUND;
+}
 static inline bool assembly_has_begun(const struct assembly *assembly)
 {
     return assembly->revision != 0;

@@ -290,7 +290,15 @@ static enum err locate_in_log(struct chunk_view *view, uint64_t revision, int64_
 enum err chunk_view_locate(struct chunk_view *view, const struct keydir_entry *entry,
                            int64_t *budget)
 {
-    const uint64_t revision = keydir_info(entry).revision;
+    const struct keydir_info info = keydir_info(entry);
+    const uint64_t revision = info.revision;
+    if (info.place.file != 0) {
+        /* It was found before, but compaction has moved it since. */
+        const bool is_moved = keydir_move(view->map, info.key, info.place, (struct place){0});
+        CHECK(is_moved);
+        view->sought = 0;
+    }
+
     if (view->sought == revision) return ERR_NOT_FOUND;
     if (revision > log_start(view)) return locate_in_log(view, revision, budget);
     view->sought = revision;

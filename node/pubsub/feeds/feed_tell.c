@@ -152,12 +152,7 @@ static bool is_swapped(const struct core *core, const struct feed *feed)
 static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
 {
     char text[128];
-    uint64_t oldest = feed_oldest(core, feed->database);
-    if (feed->assembled.error == ERR_NOT_FOUND) {
-        /* The log reaches further back than the chunks that its strings need. */
-        oldest = store_oldest_revision(core->shard->store, feed->database);
-        if (oldest < feed->assembled.revision) oldest = feed->assembled.revision;
-    }
+    const uint64_t oldest = feed_oldest(core, feed->database);
     (void)snprintf(text, sizeof text, "revision %" PRIu64 " %s: the oldest is %" PRIu64,
                    feed_resume_revision(feed, feed->told) + feed->revisions.offset,
                    is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained",
@@ -283,7 +278,8 @@ static uint64_t offset_of(const struct core *core, const struct feed *feed, stru
     return ownership_revisions(core->shard, feed->selected, feed->database, key).offset;
 }
 
-/* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or was a collection. */
+/* The value of the only key of feed.past. ERR_NOT_FOUND: it was not there, or was a collection.
+ * ERR_MORE: compaction has moved it, and a new past must find it. */
 static enum err value_in_past(struct core *core, struct feed *feed, enum key_type *type,
                               struct slice *value)
 {
@@ -311,7 +307,7 @@ static enum err value_in_past(struct core *core, struct feed *feed, enum key_typ
                                         .total_max = memory_fetch_limits(shard).total_max};
     const enum err err = fetch_value(&shard->fetches, &feed->fetch, shard->store, entry, limits,
                                      value);
-    return err == ERR_CORRUPT && !store_past_keeps(feed->past, entry) ? ERR_NOT_FOUND : err;
+    return err == ERR_CORRUPT && !store_past_keeps(feed->past, entry) ? ERR_MORE : err;
 }
 
 /* What @key was before @revision, although the entry that made it so is not in the log any more. */
@@ -321,23 +317,24 @@ static enum err previous_in_files(struct core *core, struct feed *feed, struct s
 {
     struct store *store = core->shard->store;
     if (feed->past == NULL) {
-        if (revision - 1 < store_oldest_revision(store, feed->database)) return ERR_NOT_FOUND;
         buf_append(&feed->past_from, key.data, key.size);
         buf_append(&feed->past_to, key.data, key.size);
         buf_u8(&feed->past_to, 0);
-        feed->past = store_past_open(store, space_of_keys(feed->database), revision - 1,
-                                     buf_slice(&feed->past_from), buf_slice(&feed->past_to), false,
-                                     true);
+        feed->past = store_past_open_previous(store, space_of_keys(feed->database), revision,
+                                              feed->search_at, buf_slice(&feed->past_from),
+                                              buf_slice(&feed->past_to));
         if (feed->past == NULL) {
             close_past(feed);
             return ERR_AGAIN; /* There are too many at this moment. */
         }
-        feed->past->is_physical = true;
     }
     if (fetch_waits(feed->fetch)) return ERR_AGAIN;
     enum err err = store_past_step(feed->past, budget);
     if (err == ERR_AGAIN && !store_past_waits(feed->past)) return ERR_MORE;
-    if (err == OK) err = value_in_past(core, feed, type, value);
+    if (err != OK) return err;
+
+    err = value_in_past(core, feed, type, value);
+    if (err == ERR_MORE) close_past(feed);
     return err;
 }
 
@@ -467,7 +464,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     err = change_is_chunked(effect)
               ? assemble(core, feed, &feed->assembled, effect, revision, &value, budget)
               : OK;
-    const bool is_omitted = err == ERR_TOO_BIG;
+    const bool is_omitted = assembly_is_omitted(err);
     if (err != OK && !is_omitted) return err;
     err = OK;
 
