@@ -197,7 +197,7 @@ TEST(downtime, a_transaction_waits_until_its_participant_knows_the_time)
     struct sim *sim = begin(82);
     EXPECT_TEXT(ask(sim, "SET p 1 PX 20000"), OK_REPLY);
     stop_all(sim);
-    sim_core(sim, PARTICIPANT, 0)->wall_offset_ms = HOUR_MS;
+    sim->nodes[0].wall_offset_ms = HOUR_MS;
     for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(sim_start(sim, i));
     EXPECT_TEXT(ask(sim, "EVAL \"redis.call('incr', 'c') return redis.call('get', 'p')\" 1 c"),
                 NIL);

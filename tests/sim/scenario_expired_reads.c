@@ -145,14 +145,14 @@ TEST(expired_reads, range_of_a_split_database_during_a_pause_in_another)
     scenario_shard_run(sim, "MOVE 1 2");
     sim_run_for(sim, 1100);
     EXPECT_TEXT(
-        scenario_call(
-            client,
-            "EVAL \"for i = 1, 150 do redis.call('set', '{p}' .. i, 1, 'px', 100) end\" 1 p"),
+        scenario_call(client,
+                      "EVAL \"for i = 1, 1500 do "
+                      "redis.call('set', i .. '{p}', 1, 'px', 1000 + i) end for i = 1, 350 do "
+                      "redis.call('set', '{p}' .. i, 1, 'px', 1000) end\" 1 p"),
         NIL);
-
-    EXPECT_TEXT(scenario_call(client, "EVAL \"for i = 1, 1500 do redis.call('set', i .. '{p}', 1, "
-                                      "'px', 200 + i) end\" 1 p"),
-                NIL);
+    const int64_t left_ms = strtoll(scenario_call(client, "PTTL {p}1") + 1, NULL, 10);
+    assert_in_range(left_ms, 80, 1000);
+    sim_run_for(sim, (uint64_t)left_ms - 80);
 
     EXPECT_TEXT(scenario_call(script, "SELECT 1"), OK_REPLY);
     EXPECT_TEXT(scenario_call(script, "SET trigger 1 PX 20"), OK_REPLY);
