@@ -51,12 +51,25 @@ static int pending_count(struct sim *sim)
     return 0;
 }
 
+static struct sim *awaiting_round;
+
+/* This follows every event, because the replica may request its read index within a step of RUN_UNTIL. */
+static void freeze_if_round_is_sent(enum sim_event_kind kind)
+{
+    struct sim *sim = awaiting_round;
+    (void)kind; /* Any event may send the round. */
+    if (pending_count(sim) != SHARD_COUNT) return;
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, DELAY_MS);
+    sim->on_event = NULL;
+}
+
 /* Runs until the round after the present one has been sent, and then holds up the participant's replica. */
 static void delay_next_round(struct sim *sim)
 {
     RUN_UNTIL(sim, pending_count(sim) > 0 && pending_count(sim) < SHARD_COUNT)
-    RUN_UNTIL(sim, pending_count(sim) == SHARD_COUNT)
-    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, DELAY_MS);
+    awaiting_round = sim;
+    sim->on_event = freeze_if_round_is_sent;
+    RUN_UNTIL(sim, sim->on_event == NULL)
     sim_run_for(sim, 10);
 }
 
