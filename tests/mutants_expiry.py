@@ -134,4 +134,25 @@ MUTANTS = [
         "participant_run_all",
         DOWNTIME,
     ),
+    (
+        "clock: an absolute expiry trusts the first leader",
+        "node/commands/data/cmd_expiry.c",
+        "    if (!is_relative && first_clock_defers(eval)) return false;\n",
+        "",
+        ["scenarios clock"],
+    ),
+    (
+        "clock: RESTORE trusts the first leader",
+        "node/commands/data/cmd_dump.c",
+        "    if (first_clock_defers(eval)) task_abort(eval);\n",
+        "",
+        ["scenarios clock"],
+    ),
+    (
+        "expiry: a cached page keeps the time of its first read",
+        "node/engine/ranges/query.c",
+        "    if (query->expired_ms != 0) return false;\n",
+        "",
+        READS,
+    ),
 ]

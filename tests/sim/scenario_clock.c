@@ -1,5 +1,5 @@
 /* Wall clocks that jump and disagree, and what that does to keys with an expiry. */
-#include "tests/sim/scenario.h"
+#include "tests/sim/scenario_shard.h"
 
 #define HOUR_MS 3600000
 
@@ -21,10 +21,12 @@ static void set_expiring(struct sim *sim, uint64_t ms)
 TEST(clock, a_jump_of_the_leaders_clock_expires_nothing_early_or_late)
 {
     static const int64_t jumps[] = {HOUR_MS, -HOUR_MS};
-    for (uint32_t i = 0; i < 2; i++) {
+    for (uint32_t i = 0; i < 4; i++) {
         struct sim *sim = scenario_begin(3, 3, 51 + i);
         set_expiring(sim, 2000);
-        sim->nodes[sim_leader(sim)].wall_offset_ms = jumps[i];
+        sim->nodes[sim_leader(sim)].wall_offset_ms = jumps[i % 2];
+        /* Only a quorum moves the replicated wall clock. */
+        if (i >= 2) sim->nodes[(sim_leader(sim) + 1) % 3].wall_offset_ms = jumps[i % 2];
         sim_run_for(sim, 1500);
         EXPECT_EQ(scenario_get(sim, NOBODY, "k"), 1);
         sim_run_for(sim, 1000);
@@ -115,7 +117,7 @@ TEST(clock, every_node_tells_the_time_by_which_keys_expire)
     struct sim *sim = scenario_begin(3, 3, 57);
     const uint32_t first = sim_leader(sim);
     for (uint32_t i = 0; i < 3; i++) {
-        sim->nodes[i].wall_offset_ms = ((int64_t)i - (int64_t)first) * HOUR_MS;
+        sim->nodes[i].wall_offset_ms = ((int64_t)((i + 3 - first) % 3) - 1) * HOUR_MS;
     }
     sim_run_for(sim, 1200);
     for (uint32_t i = 0; i < 3; i++) {
@@ -152,6 +154,66 @@ TEST(clock, f31_a_leader_that_was_away_while_nobody_wrote_knows_the_time)
         EXPECT_EQ(scenario_ask(sim, NOBODY, "KV.LOCK job 8000 you")[0], '$');
         sim_run_for(sim, 8000);
         EXPECT_EQ(scenario_ask(sim, NOBODY, "KV.LOCK job 8000 you")[0], ':');
+        scenario_end(sim);
+    }
+}
+
+/* Restarts the first @count nodes of a cluster without TTLs. Node 0 will lead, and its clock is ahead. */
+static struct sim_session *restart_with_fast_leader(uint32_t count)
+{
+    struct sim *sim = scenario_begin(3, 3, 58);
+    sim->net.delay_rare = 0;
+    scenario_set(sim, NOBODY, "old", 1);
+    sim_run_for(sim, 200);
+    for (uint32_t i = 0; i < 3; i++) sim_crash(sim, i, true);
+    sim->nodes[0].wall_offset_ms = HOUR_MS;
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0) sim->nodes[i].config.election_timeout_ms = 1000;
+        EXPECT_TRUE(sim_start(sim, i));
+    }
+    EXPECT_EQ(sim_leader(sim), NOBODY);
+    return scenario_connect(sim, 0);
+}
+
+TEST(clock, f31_a_first_leader_whose_clock_is_ahead_expires_nothing_early)
+{
+    static const struct {
+        const char *before, *after, *check;
+        uint32_t reply_count;
+    } cases[] = {
+        {"SET k 1 PXAT", "", "EXISTS k", 1},
+        {"SETEX other 9 1\r\nPEXPIREAT old", "", "EXISTS old", 2},
+        {"HSETEX k PXAT", "FIELDS 1 f 1", "EXISTS k", 1},
+        {"MULTI\r\nINCR k\r\nPEXPIREAT k", "\r\nEXEC", "INCRBY k 0", 4},
+        {"EVAL \"redis.call('incr', 'k') redis.call('pexpireat', 'k', ARGV[1])\" 0", "",
+         "INCRBY k 0", 1},
+        {"EVAL \"redis.call('restore', 'k', ARGV[1], redis.call('dump', 'old'), 'absttl')\" 0", "",
+         "EXISTS k", 1}};
+    for (uint32_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct sim_session *client = restart_with_fast_leader(3);
+        struct sim *sim = client->sim;
+        sim_session_send(client, "%s %llu %s", cases[i].before,
+                         (unsigned long long)sim_right_ms(sim) + HOUR_MS / 2, cases[i].after);
+        for (uint32_t k = 0; k < cases[i].reply_count; k++)
+            EXPECT_NE(sim_session_receive(client, SCENARIO_REPLY_MS)[0], '-');
+        EXPECT_EQ(sim_leader(sim), 0);
+        EXPECT_TEXT(scenario_call(client, cases[i].check), ":1\r\n");
+        scenario_end(sim);
+    }
+}
+
+TEST(clock, an_absolute_expiry_waits_only_briefly_for_a_third_clock)
+{
+    for (uint32_t returns = 0; returns < 2; returns++) {
+        struct sim_session *client = restart_with_fast_leader(2);
+        struct sim *sim = client->sim;
+        EXPECT_TEXT(scenario_call(client, "SETEX other 9 1"), "+OK\r\n");
+        sim_session_send(client, "SET k 1 PXAT %llu",
+                         (unsigned long long)sim_right_ms(sim) + HOUR_MS / 2);
+        EXPECT_TEXT(sim_session_receive(client, 100), "");
+        if (returns) EXPECT_TRUE(sim_start(sim, 2));
+        EXPECT_TEXT(sim_session_receive(client, 1600), "+OK\r\n");
+        if (returns) EXPECT_TEXT(scenario_call(client, "EXISTS k"), ":1\r\n");
         scenario_end(sim);
     }
 }

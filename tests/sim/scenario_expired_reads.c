@@ -164,3 +164,20 @@ TEST(expired_reads, range_of_a_split_database_during_a_pause_in_another)
     EXPECT_TEXT(scenario_call(client, "SCRIPT KILL"), OK_REPLY);
     scenario_end(sim);
 }
+
+/* The first page goes by the current time. Its reader must not pass that time on to a read of the past. */
+TEST(expired_reads, a_page_at_a_revision_does_not_depend_on_the_previous_page)
+{
+    char line[64];
+    struct sim *sim = begin_with(LOCAL);
+    struct sim_session *client = scenario_connect(sim, sim_leader(sim));
+    sim->nodes[sim_leader(sim)].config.sweep_interval_ms = 60000;
+    sim_run_for(sim, 1100);
+    EXPECT_TEXT(scenario_call(client, "SET d 1 PX 50"), OK_REPLY);
+    sim_run_for(sim, 100);
+    EXPECT_EQ(scenario_call(client, "KV.RANGE a z LIMIT 1 KEYS REVISION")[0], '*');
+    (void)snprintf(line, sizeof line, "KV.RANGE \"c\\x00\" z LIMIT 1 KEYS AT %lld",
+                   (long long)client->reply.nodes[1].integer);
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TEXT(scenario_call(client, line), "*1\r\n" ONE(d));
+    scenario_end(sim);
+}

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "node/engine/first_clock.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
 #include "node/types/collection.h"
@@ -182,6 +183,8 @@ static struct options options_of(struct eval *eval)
 static uint64_t expiry_of(struct eval *eval, bool is_absolute)
 {
     int64_t when = number_at(eval, 2, INT64_MAX, "ERR Invalid TTL value, must be >= 0");
+    /* Even without ABSTTL, the fields in the payload may have absolute times. */
+    if (first_clock_defers(eval)) task_abort(eval);
     if (when == 0) return 0;
     if (is_absolute) return eval_expiry_at(eval, (uint64_t)when);
     if (__builtin_add_overflow(when, now_for_ttls(eval).log_ms, &when)) {

@@ -1,6 +1,7 @@
 /* cmd_expiry.c - commands on when keys expire. */
 #include "node/commands/data/cmd_expiry.h"
 
+#include "node/engine/first_clock.h"
 #include "node/engine/shard.h"
 
 #define OPTION_SHOWN_MAX 4096u
@@ -28,6 +29,7 @@ bool cmd_expiry_read(struct eval *eval, uint32_t at, enum expiry_kind kind, int6
         __builtin_add_overflow(when, from_ms, &when) || when > max_ms) {
         return eval_errorf(eval, "ERR invalid expire time in '%s' command", eval->command->name);
     }
+    if (!is_relative && first_clock_defers(eval)) return false;
     *expiry_ms = when > 0 ? (uint64_t)when : 1;
     if (!is_relative) *expiry_ms = eval_expiry_at(eval, *expiry_ms);
     return true;

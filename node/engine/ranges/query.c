@@ -269,6 +269,8 @@ static bool keep_page(struct query *query)
                          !query->options.count_only && query->options.limit != UINT64_MAX &&
                          query->count == query->options.limit && query->done == query->count;
     if (!is_page || (!query->options.has_at && !query->options.tells_revision)) return false;
+    /* The next page goes by the time of the revision, which this reader may have left behind. */
+    if (query->expired_ms != 0) return false;
     /* The next page of a split database begins after a key of any shard. */
     if (query->past->state != STORE_PAST_READY || query->part != NULL) return false;
     for (uint32_t i = 0; i < QUERY_PAGES_MAX && core->queries->pages[at] != NULL; i++) {
