@@ -102,17 +102,19 @@ class Clocks(unittest.TestCase):
             return cluster.leader() is target
         wait_until(f"{target.name} leads", leads, 20, 0.2)
 
-    def test_f31_jumps_of_one_clock_expire_nothing_early_or_late(self):
+    def test_f31_jumps_of_one_or_most_clocks_expire_nothing_early_or_late(self):
         # A leader that is elected on a busy machine would have a right to its own clock.
         with Cluster(start=False, election_timeout=4000, **SMALL) as cluster:
             clocks = self.start(cluster)
             term = cluster.leader().status()["term"]
             with Load(cluster.nodes, clients=3) as load, Expiring(cluster.nodes) as expiring:
                 for seconds in (-20 * YEAR, HOUR) if not harness.LONG else (HOUR, -HOUR, 10 * YEAR, -20 * YEAR) * 5:
-                    for node in (cluster.leader(), cluster.followers()[0]):
-                        clocks[node].set_ahead(seconds)
+                    for nodes in ([cluster.leader()], [cluster.leader(), cluster.followers()[0]]):
+                        for node in nodes:
+                            clocks[node].set_ahead(seconds)
                         expiring.wait_expired(3)
-                        clocks[node].set_ahead(0)
+                        for node in nodes:
+                            clocks[node].set_ahead(0)
                 load.wait_ok(50)
                 self.assertEqual(term, cluster.leader().status()["term"], "the leader changed: nothing was shown")
                 load.check(cluster.nodes)

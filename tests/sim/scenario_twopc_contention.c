@@ -185,12 +185,8 @@ TEST(twopc_contention, clock_that_is_ahead_starves_nobody)
         struct sim_session *victim = scenario_connect(sim, 0);
         struct sim_session *others[6];
         sim->nodes[COORDINATOR].wall_offset_ms = HOUR_MS;
-        sim_core(sim, COORDINATOR, COORDINATOR)->wall_offset_ms = HOUR_MS;
         EXPECT_TEXT(scenario_call(victim, "MSET c 1 p 1"), OK_REPLY);
-        if (is_corrected) {
-            sim->nodes[COORDINATOR].wall_offset_ms = 0;
-            sim_core(sim, COORDINATOR, COORDINATOR)->wall_offset_ms = 0;
-        }
+        if (is_corrected) sim->nodes[COORDINATOR].wall_offset_ms = 0;
         for (uint32_t i = 0; i < COUNT(others); i++) {
             others[i] = scenario_connect(sim, 0);
             sim_session_send(others[i], "MSET {b}%u 1 p 1", i);

@@ -57,8 +57,11 @@ TEST(twopc_time, equal_ttls_expire_together_and_begin_after_the_wait)
     for (uint32_t i = 0; i < COUNT(cases); i++) {
         struct sim *sim = begin(60 + i);
         struct sim_session *client = scenario_connect(sim, 0);
-        sim->nodes[PARTICIPANT].wall_offset_ms = HOUR_MS; /* Relative TTLs ignore wall clocks. */
+        /* Relative TTLs ignore wall clocks. */
+        for (uint32_t k = 0; k < 3; k++) sim_core(sim, PARTICIPANT, k)->wall_offset_ms = HOUR_MS;
         sim_run_for(sim, 1500);
+        EXPECT_LT(leader_of(sim, COORDINATOR)->now.wall_ms + HOUR_MS / 2,
+                  leader_of(sim, PARTICIPANT)->now.wall_ms);
         struct sim_session *holder = hold(sim, cases[i].holder);
         sim_session_send(client, "%s", cases[i].line);
         await_holder(holder);

@@ -133,10 +133,12 @@ uint64_t sim_right_ms(const struct sim *sim)
 
 uint64_t sim_node_wall_ms(const struct sim_node *node)
 {
+    /* Shards with the same voters differ only if a scenario gives their cores offsets of their own. */
+    const int64_t own_ms = node != first_core(node) ? node->wall_offset_ms : 0;
     node = first_core(node);
     const int64_t now = (int64_t)(node->sim->now / SIM_MS);
     const int64_t drift = now * node->wall_drift_ppm / 1000000;
-    return (uint64_t)((int64_t)WALL_START_MS + now + drift + node->wall_offset_ms);
+    return (uint64_t)((int64_t)WALL_START_MS + now + drift + node->wall_offset_ms + own_ms);
 }
 
 uint64_t sim_node_thaw_time(const struct sim_node *node)
