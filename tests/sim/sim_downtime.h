@@ -13,10 +13,12 @@
 /* Zero-initialized. */
 struct sim_downtime {
     uint64_t resumed_ms;  /* When a leader last resumed the log time after such a restart, */
-    uint64_t warned_ms;   /* and when one last warned that it could not count the downtime. */
+    uint64_t warned_ms;   /* and when one last warned that it could not measure the downtime. */
     uint32_t wrong_nodes; /* A bit for each node whose clock has ever been wrong. */
     int64_t ahead_ms, behind_ms; /* The largest errors of those clocks. */
-    int64_t error_ms; /* Their sum at the last restart at which correct clocks lacked a quorum. */
+    int64_t error_ms;   /* Their sum at the last restart at which correct clocks lacked a quorum. */
+    int64_t carried_ms; /* Their sum at the last restart that followed such a warning. */
+    uint64_t blocked_ms; /* When a leader last skipped the downtime to protect a lock. */
 };
 
 void sim_downtime_note_clock(struct sim_downtime *downtime, uint32_t node, int64_t ahead_ms);
@@ -28,5 +30,9 @@ int64_t sim_downtime_early_ms(const struct sim_downtime *downtime, uint64_t set_
 int64_t sim_downtime_late_ms(const struct sim_downtime *downtime, uint64_t set_ms);
 /* The same for the pause of a lock. */
 int64_t sim_downtime_pause_ms(const struct sim_downtime *downtime, uint64_t set_ms);
+
+/* What known issues add: an earlier outage that is counted late, and an outage that is skipped. */
+int64_t sim_downtime_carried_ms(const struct sim_downtime *downtime, uint64_t set_ms);
+int64_t sim_downtime_blocked_ms(const struct sim_downtime *downtime, uint64_t set_ms);
 
 #endif

@@ -58,7 +58,7 @@ void sim_lives_clocks(struct sim *sim)
     }
 }
 
-void sim_lives_event(const struct sim_node *node, const char *event)
+void sim_lives_event(const struct sim_node *node, const char *event, const char *text)
 {
     struct sim *sim = node->sim;
     struct replica_member members[PEERS_MAX + 1];
@@ -68,8 +68,10 @@ void sim_lives_event(const struct sim_node *node, const char *event)
     const uint32_t count = replica_members(node->core->shard->replica, members, PEERS_MAX + 1);
     for (uint32_t i = 0; i < count; i++) voter_count += members[i].is_voter;
     sim_lives_clocks(sim);
+    const bool is_blocked = strstr(text, "KV.LOCK") != NULL;
+    if (is_blocked) sim->lives.downtime.blocked_ms = sim->now / SIM_MS;
     sim_downtime_note_restart(&sim->lives.downtime, sim->now / SIM_MS, voter_count,
-                              strcmp(event, "downtime_counted") != 0);
+                              !is_blocked && strcmp(event, "downtime_counted") != 0);
 }
 
 /* The least and the most that a wall clock was ahead since @since, and some time before. */
@@ -135,6 +137,7 @@ static void judge_gone(struct sim *sim, const struct sim_life *life)
         /* Both ends are rounded. */
         left_ms = (int64_t)life->left - (int64_t)((sim->now - life->called) / SIM_MS) - 2;
         left_ms -= sim_downtime_early_ms(&sim->lives.downtime, life->called / SIM_MS);
+        left_ms -= sim_downtime_carried_ms(&sim->lives.downtime, life->called / SIM_MS);
     }
     if (left_ms > 0) fail(sim, life, "gone", left_ms);
 }
@@ -153,6 +156,7 @@ static void judge_there(struct sim *sim, const struct sim_life *life)
         over_ms = (int64_t)((life->asked - life->answered) / SIM_MS) - (int64_t)life->left;
     }
     over_ms -= sim_downtime_late_ms(&sim->lives.downtime, life->called / SIM_MS);
+    over_ms -= sim_downtime_blocked_ms(&sim->lives.downtime, life->called / SIM_MS);
     if (over_ms > (int64_t)SIM_LIVES_LATE_MS) fail(sim, life, "there", over_ms);
 }
 

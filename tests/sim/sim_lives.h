@@ -62,7 +62,7 @@ void sim_lives_bytes(struct sim *sim, uint32_t client, struct slice bytes);
 void sim_lives_lost(struct sim *sim, uint32_t client);
 /* Before and after wall clocks are changed. */
 void sim_lives_clocks(struct sim *sim);
-/* Call when @node logs @event. */
-void sim_lives_event(const struct sim_node *node, const char *event);
+/* Call when @node logs @event with the message @text. */
+void sim_lives_event(const struct sim_node *node, const char *event, const char *text);
 
 #endif

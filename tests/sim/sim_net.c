@@ -339,7 +339,7 @@ static void do_peer_close(void *context, uint64_t node_id)
 static void do_log(void *context, const struct net_line *line)
 {
     struct sim_node *node = context;
-    sim_lives_event(node, line->event);
+    sim_lives_event(node, line->event, line->text);
     if (strstr(line->text, "torn tail") != NULL) node->sim->counts.torn_tails++;
     if (strcmp(line->event, "autopilot") == 0) node->sim->counts.autopilot_actions++;
     if (strstr(line->text, "state reopened") != NULL) {

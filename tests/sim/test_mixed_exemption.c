@@ -405,6 +405,24 @@ TEST(mixed_exemption, downtime_excuses_a_ttl_only_if_it_could_not_be_measured)
     assert_false(IS_EXEMPT(EARLY_TTL, .ms = 5000, .set_ms = NOW_MS));
 }
 
+TEST(mixed_exemption, known_issues_of_downtime_need_their_causes)
+{
+    struct sim_downtime *downtime = &sim.lives.downtime;
+    reset();
+    sim_downtime_note_clock(downtime, 0, -20000);
+    sim_downtime_note_restart(downtime, 1, 3, true);
+    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 20000));
+    sim_downtime_note_restart(downtime, NOW_MS, 3, false);
+    assert_true(IS_EXEMPT(EARLY_TTL, .ms = 20000));
+    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 25000));
+
+    assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 10000));
+    downtime->blocked_ms = NOW_MS;
+    assert_true(IS_EXEMPT(LATE_EXPIRY, .ms = 10000));
+    assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 15000));
+    assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 5000, .set_ms = NOW_MS));
+}
+
 TEST(mixed_exemption, ttls_are_exact_under_one_leader)
 {
     reset();

@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Known issues of expiry: keys that end too early or too late, and expiry on a full disk."""
+
+import random
+import time
+
+from known import PATIENCE, Case, ask, expected_failure, harness, has_input, info
+
+import faultio
+from clockio import Clock
+from harness import wait_until
+from importing import run
+
+HOUR = 3600
+MINUTES_MS = 600_000
+
+
+class Outage(Case):
+    """An outage takes no real time: the clocks advance while the nodes are down."""
+
+    def start(self, cluster):
+        self.clocks = {node: Clock(node) for node in cluster.nodes}
+        for node, clock in self.clocks.items():
+            node.environment = clock.environment
+        return self.connect(cluster.start().nodes[0])
+
+    def restart(self, *seconds_ahead):
+        """Kills all nodes, and starts one for each argument."""
+        for node in self.clocks:
+            node.kill()
+        nodes = list(self.clocks)[:len(seconds_ahead)]
+        for node, seconds in zip(nodes, seconds_ahead, strict=True):
+            self.clocks[node].set_ahead(seconds)
+            node.start()
+        nodes[0].wait_serving(PATIENCE)
+        return self.connect(nodes[0])
+
+    def disk(self):
+        return self.enterContext(harness.Mount(str(self.directory() / "disk"), "tmpfs", 100 << 20))
+
+    def fill(self, disk, client):
+        """Also uses up the space that the shard of the tag {p} reserves for deletes."""
+        keys = [b"{p}z" + random.randbytes(500) for _ in range(10_000)]
+        run(client, (("SET", key, 1) for key in keys))
+        rejections = 0
+        for first in range(0, len(keys), 50):
+            disk.balloon(0)
+            ask(client, "SET", f"{{p}}z{first}", random.randbytes(100_000))
+            # One rejection is not enough: a compaction may still find some space.
+            rejections = rejections + 1 if "NOSPACE" in str(ask(client, "DEL", *keys[first:first + 50])) else 0
+            if rejections == 15:
+                return
+            time.sleep(0.2 if rejections else 0)
+        self.fail("the shard still accepts deletes")
+
+
+class SecondOutage(Outage):
+    def test_an_outage_does_not_count_against_a_later_key(self):
+        self.start(self.cluster(3, start=False, election_timeout=1000)).call("SET", "old", 1, "PX", MINUTES_MS)
+        self.restart(HOUR, 0).call("SET", "new", 1, "PX", MINUTES_MS)
+        client = self.restart(HOUR, 0, HOUR)
+        with expected_failure("0 != 1"):
+            self.assertEqual(client.call("EXISTS", "new"), 1)
+
+
+class MistakenLocks(Outage):
+    def test_a_string_beside_many_locks_expires(self):
+        client = self.start(self.cluster(start=False))
+        client.call("SET", "token", 1, "PX", MINUTES_MS)
+        for first in range(0, 2200, 100):
+            run(client, (("KV.LOCK", first + n, MINUTES_MS, "me") for n in range(100)))
+        client = self.restart(HOUR)
+        with expected_failure("1 != 0"):
+            self.assertEqual(client.call("EXISTS", "token"), 0)
+
+    def test_a_lock_that_pexpire_has_lengthened_is_extended(self):
+        client = self.start(self.cluster(start=False))
+        for key in "plain", "lengthened":
+            client.call("KV.LOCK", key, MINUTES_MS, "me")
+        client.call("PEXPIRE", "lengthened", 2 * MINUTES_MS)
+        client = self.restart(HOUR)
+        self.assertEqual(client.call("EXISTS", "plain"), 1)
+        with expected_failure("0 != 1"):
+            self.assertEqual(client.call("EXISTS", "lengthened"), 1)
+
+
+class UncountedDowntime(Outage):
+    def test_downtime_counts_on_a_full_disk(self):
+        disk = self.disk()
+        cluster = self.cluster(start=False, data_root=[disk.path], segment_size="1mb")
+        client = self.start(cluster)
+        client.call("SET", "token", 1, "PX", MINUTES_MS)
+        client.call("KV.LOCK", "job", MINUTES_MS, "me")
+        self.fill(disk, client)
+        client = self.restart(HOUR)
+        with expected_failure("(?s)1 != 0.*too full to extend"):
+            self.assertEqual(client.call("EXISTS", "token"), 0, cluster.nodes[0].log())
+
+    def test_downtime_counts_beside_an_unresolved_transaction(self):
+        cluster = self.sharded(3, shards=1, start=False, election_timeout=1000, park=30000)
+        self.start(cluster)
+        participant, _, coordinator = cluster.nodes
+        faults = faultio.Faults(coordinator)
+        coordinator.kill()
+        coordinator.environment = faults.environment
+        coordinator.start().wait_serving(PATIENCE)
+        cluster.add_shard(coordinator)
+        cluster.add_shard(participant)
+        cluster.run("SPLIT", 0)
+        client, observer = self.connect(participant), self.enterContext(cluster.route(2, participant))
+        client.call("SET", "{p}token", 1, "PX", MINUTES_MS)
+
+        faults.delay(PATIENCE * 1000)
+        for words in ["MULTI"], ["SET", "c", 1], ["KV.LOCK", "{p}job", MINUTES_MS, "me"], ["EXEC"]:
+            client.send(*words)
+        wait_until("the transaction is prepared", lambda: info(observer, "everything")["cross_shard_prepares"] != "0", PATIENCE)
+        observer.call("SET", "{p}later", 1)  # The intent is durable by now.
+        client = self.restart(HOUR, HOUR)
+        with expected_failure("(?s)1 != 0.*an unfinished transaction"):
+            self.assertEqual(client.call("EXISTS", "{p}token"), 0, participant.log())
+
+
+class ExpiredInRange(Outage):
+    def test_a_range_of_a_split_database_omits_expired_keys_on_a_full_disk(self):
+        disk = self.disk()
+        client = self.connect(self.sharded(split=[0], data_root=[disk.path], segment_size="1mb").nodes[0])
+        # One of these expires soon after the disk is full, however long that takes.
+        run(client, (("SET", f"{{p}}a{n:03}", 1, "EX", n) for n in range(1, 600)))
+        set_at = time.monotonic()
+        self.fill(disk, client)
+        time.sleep(3)
+        # Reading a single expired key would log the time.
+        end = f"{{p}}a{int(time.monotonic() - set_at):03}"
+        with expected_failure(r"\[b'\{p\}a"):
+            self.assertEqual(client.call("KV.RANGE", "{p}a", end, "KEYS"), [])
+
+
+class ExpiredReads(Outage):
+    def test_reads_of_expired_keys_continue_on_a_full_disk(self):
+        disk = self.disk()
+        _, client = self.single(data_root=[disk.path], segment_size="1mb")
+        keys = [random.randbytes(500) for _ in range(5000)]
+        lifetime = 20
+        run(client, (("SET", key, 1, "EX", lifetime) for key in keys))
+        deadline = time.monotonic() + lifetime
+        self.fill(disk, client)
+        self.assertLess(time.monotonic(), deadline, "the disk took too long to fill")
+        time.sleep(deadline + 0.1 - time.monotonic())
+
+        def exists(key):
+            disk.balloon(0)
+            client.send("EXISTS", key)
+            return client.read() if has_input(client, 10) else "no reply"
+
+        with expected_failure("no reply"):
+            self.assertIsNone(next(filter(None, map(exists, keys)), None))
+
+
+if __name__ == "__main__":
+    harness.main()
