@@ -53,6 +53,8 @@ uint64_t migration_cleanup_turn(struct migration *migration, struct migration_re
     CHECK(!record->is_clean);
     CHECK(migration_is_settled(migration));
 
+    /* The deletes name applied revisions, so no extension of a lock may be in flight. */
+    if (shard->expiry.downtime != NULL) return now_ms + MIGRATION_RETRY_MS;
     if (!shard_may_delete_elements(shard)) return now_ms + MIGRATION_RETRY_MS;
     if (now_ms < cleanup->next_ms || cleanup->batch > shard->batches.retired_number ||
         shard_is_full(shard) ||
