@@ -328,7 +328,8 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
     } else {
         (void)printf("%s: %s reclaimed", name, ctl_size_text(freed, size));
         if (ends_grace)
-            (void)fputs("; this ended flush-grace: the flushed data is discarded", stdout);
+            (void)fputs("; this ended flush-grace, so only retention can keep flushed data",
+                        stdout);
         if (result.kept > 0) {
             (void)printf("; %s of garbage stays in the newest files: the option retention keeps "
                          "them and the values that they replaced for lagging nodes and change "

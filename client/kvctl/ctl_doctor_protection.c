@@ -80,7 +80,7 @@ static void describe_flush(struct undo_flush_status flush, struct buf *line)
     static const char *const texts[] = {
         [UNDO_FLUSH_GONE] = "can only be undone from an earlier backup or an archive (--source)",
         [UNDO_FLUSH_UNKNOWN] = "unknown whether it can be undone",
-        [UNDO_FLUSH_UNPROTECTED] = "no grace period; compaction may remove its data at any time",
+        [UNDO_FLUSH_UNPROTECTED] = "no grace period; its data is kept only within retention",
         [UNDO_FLUSH_PROTECTED] = "can be undone until "};
     char date[TIMESTAMP_SIZE];
     buf_printf(line, "last flush: %s%s", texts[flush.state],
