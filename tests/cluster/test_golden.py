@@ -74,7 +74,8 @@ class Golden(unittest.TestCase):
                 self.start_on(path)
 
     def test_budgets_pins_and_database_rules_of_release_0_3(self):
-        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+        # The cached key has a TTL, which has long since ended by the wall clock.
+        with Cluster(1, start=False, ttl_downtime="pause", **golden.OPTIONS) as cluster:
             node = cluster.nodes[0]
             unpack(os.path.join(FOLDER, "eviction.tar.gz"), node.data)
             node.start().wait_serving()

@@ -197,7 +197,7 @@ TEST(handover, a_flush_or_swap_during_the_copy_leaves_no_old_key)
     static const char *const commands[] = {"FLUSHALL", "SWAPDB 0 1"};
     for (uint32_t i = 0; i < 2; i++) {
         struct sim *sim = begin(4);
-        fill(sim, 3000, "i");
+        fill(sim, 12000, "i"); /* Enough for the command to arrive before the cutover. */
         const uint64_t id = scenario_shard_submit(sim, "MOVE 0 1");
         run_until(sim, is_copying);
         EXPECT_TEXT(sim_ask(sim, sim_leader(sim), 5000, commands[i]), "+OK\r\n");
@@ -205,7 +205,7 @@ TEST(handover, a_flush_or_swap_during_the_copy_leaves_no_old_key)
         scenario_shard_wait(sim, id);
         run_until(sim, is_clean);
         EXPECT_EQ(scenario_get(sim, NOBODY, "new"), 7);
-        EXPECT_EQ(stored_count(sim, 0), i * 3000);
+        EXPECT_EQ(stored_count(sim, 0), i * 12000);
         EXPECT_EQ(stored_count(sim, 1), 1);
         scenario_end(sim);
     }
