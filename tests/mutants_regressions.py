@@ -204,4 +204,11 @@ MUTANTS = [
         "if (false)",
         ["test_mixed_exemption a_search_may_restart"],
     ),
+    (
+        "migration: the cleanup deletes a lock whose extension is in flight",
+        "node/sharding/migration/migration_cleanup.c",
+        "shard->expiry.downtime != NULL",
+        "false",
+        ["scenarios downtime.locks_that_have_moved"],
+    ),
 ]

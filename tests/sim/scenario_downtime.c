@@ -1,5 +1,6 @@
 /* TTLs across a restart of all nodes (node/engine/run/downtime.h). */
 #include "node/engine/eviction/pins.h"
+#include "node/engine/slots/migration_record.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define HOUR_MS 3600000
@@ -248,5 +249,25 @@ TEST(downtime, keeps_the_locks_that_have_no_pin_of_their_own)
     stop_all(sim);
     start_all(sim);
     EXPECT_EQ(number(sim, "DBSIZE"), count);
+    scenario_end(sim);
+}
+
+/* The simulator checks the previous revision of each delete. */
+TEST(downtime, locks_that_have_moved_are_cleaned_up_after_their_extension)
+{
+    struct sim *sim = scenario_shard_begin(1, 2, 90);
+    EXPECT_TRUE(number(sim, "KV.LOCK job 20000 me") > 0);
+    const uint64_t id = scenario_shard_submit(sim, "MOVE 0 1");
+    const struct shard *source = sim_shard_leader(sim, 0)->core->shard;
+    for (uint32_t i = 0; i < 200000 && migration_record_get(source).state != MIGRATION_DONE; i++)
+        sim_run_until(sim, sim->now + SIM_MS / 100);
+    EXPECT_EQ(migration_record_get(source).state, MIGRATION_DONE);
+    EXPECT_LT(0, keydir_visible(store_keys(source->store)));
+
+    stop_all(sim);
+    sim->nodes[0].disk.latency_min = sim->nodes[0].disk.latency_max = 20 * SIM_MS;
+    start_all(sim);
+    scenario_shard_wait(sim, id);
+    expect_paused(sim, "PTTL job");
     scenario_end(sim);
 }
