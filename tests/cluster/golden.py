@@ -110,7 +110,7 @@ def read_transaction(node):
 
 
 def write_eviction_state(node):
-    """Budgets, a pin, the watermark of unpinned locks and a db= user. TTLs do not run while the node is down."""
+    """Budgets, a pin, the watermark of unpinned locks and a db= user. Open it with ttl-downtime = pause."""
     with node.client(20) as client:
         for line in ("SWAPDB 1 2", "CONFIG SET maxmemory 5gb maxmemory-policy volatile-ttl",
                      "KV.BUDGET 0 POLICY noeviction", "KV.BUDGET 1 MAXBYTES 1mb POLICY allkeys-lru",

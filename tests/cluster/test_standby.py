@@ -108,7 +108,7 @@ class Standby(MirrorTest):
             self.assertIn("differ on the target: 1;", str(self.follower.stop(REFUSED)))
 
     def test_an_outage_of_the_primary_changes_only_expiry_times(self):
-        self.prepare()
+        self.prepare(ttl_downtime="pause")
         self.follow()
         expiry, revision = self.theirs.call("PEXPIRETIME", "relative"), self.theirs.call("KV.GET", "string1")
         node, until = self.primary.nodes[0], time.monotonic() + 2
