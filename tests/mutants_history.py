@@ -29,14 +29,14 @@ MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
         JOB,
         "    if (item->is_replaced) return true;\n",
         "    if (item->is_replaced) return false;\n",
-        ["test_assembly compaction_keeps"],
+        ["test_store_history survive"],
     ),
     (
         "history: a put after the horizon makes a delete unnecessary",
         JOB,
         "    if (job->is_oldest) return false;\n",
         "    if (job->is_oldest || found != NULL) return false;\n",
-        ["test_rewind every_accepted"],
+        ["test_store_history a_delete_stays"],
     ),
     (
         "history: repeated deletes pile up",

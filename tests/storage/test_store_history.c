@@ -257,3 +257,24 @@ TEST(store_history, deletes_of_a_key_that_keeps_coming_back_do_not_pile_up)
     restart();
     stop();
 }
+
+/* Without the delete, a rewind to the horizon would find the first put. */
+TEST(store_history, a_delete_stays_until_the_horizon_passes_the_next_put)
+{
+    start(5);
+    struct buf payload = {0};
+    buf_u64(&payload, 5);
+    for (uint32_t i = 1; i <= 5; i++) encode(EFFECT_PUT, i, i > 1 ? 20 * KIB : 8, &payload);
+    append(&payload);
+    age(model.last_index);
+
+    const uint64_t index = change(EFFECT_DELETE, 1, 0);
+    age(index);
+    change(EFFECT_PUT, 1, 8);
+    age(store_first_index(model.store));
+    compact();
+
+    const struct file_info *file = file_catalog_of_index(&model.store->catalog, index);
+    EXPECT_TRUE(file != NULL && file->file.is_table && file->deletes > 0);
+    stop();
+}
