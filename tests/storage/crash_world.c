@@ -369,8 +369,9 @@ bool world_small(struct world *world)
     if (!world_lagging(world) || !groups(world, 4, 10) || !world_idle(world)) return false;
     if (world->compacts) {
         /* All that may become a table does; what comes behind it is sealed and stays as it is. */
+        if (!groups(world, 10, 14) || !world_idle(world)) return false;
         store_compact(world->store);
-        if (!world_idle(world) || !groups(world, 10, 14) || !world_idle(world)) return false;
+        if (!world_idle(world) || !groups(world, 14, 18) || !world_idle(world)) return false;
     }
     /* A cut in the middle of what is not applied; then a full file that cannot be sealed. */
     if (!world_group(world, 3) || !world_cut(world, world->now.last - 1)) return false;
