@@ -4,7 +4,7 @@
  * all files, by number, and has the handles of tables and of what was taken out. Of each file it counts
  * the bytes that still matter: puts that the keydir points at, and changes of an expiry that are in
  * force and lie in another file than their put. The count decides what is worth compacting and
- * is a little off at times; a start computes it anew. It also lists what entries after the horizon have replaced
+ * is a little off at times; startup recomputes it. It also lists what entries after the horizon have replaced
  * (store_history.h), and those lists are exact. */
 #ifndef KV_STORAGE_FILE_CATALOG_H
 #define KV_STORAGE_FILE_CATALOG_H
