@@ -23,10 +23,12 @@ struct offsets {
     } changes[OFFSETS_COUNT]; /* A ring, in the order of the log. */
     uint64_t count;           /* Total number of changes recorded. */
     int64_t first_ms;         /* The offset before the first change. */
+    int64_t before_ms;        /* The offset before the last change. */
 };
 
 /* Encodes the value of OFFSETS_KEY. */
 void offsets_encode(int64_t offset_ms, int64_t before_ms, struct buf *value);
+bool offsets_decode(struct slice value, int64_t *offset_ms, int64_t *before_ms);
 /* Records a put of @key at @revision, if @key is OFFSETS_KEY. */
 void offsets_note(struct offsets *offsets, struct slice key, struct slice value, uint64_t revision);
 /* Returns the offset at @revision (UINT64_MAX: now). After a restart it may be a later offset, because compaction

@@ -47,6 +47,14 @@ TEST(offsets, each_revision_has_the_offset_of_then)
     EXPECT_EQ(offsets_at(&offsets, UINT64_MAX), -20);
 }
 
+TEST(offsets, the_copy_that_a_flush_writes_is_no_change)
+{
+    struct offsets offsets = {0};
+    note(&offsets, 10, 3600000, 100);
+    note(&offsets, 10, 3600000, 300);
+    EXPECT_EQ(offsets_at(&offsets, 200), 10);
+}
+
 /* Compaction keeps the newest put of a key, and older ones only as long as their files. */
 TEST(offsets, a_change_that_is_missing_is_known_from_the_next_one)
 {
