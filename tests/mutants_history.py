@@ -46,6 +46,13 @@ MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
         ["test_store_history pile_up"],
     ),
     (
+        "history: the reach includes a corrupt value",
+        "storage/store_repair.c",
+        "            store_history_release_all(store);\n",
+        "",
+        ["test_store_history a_corrupt"],
+    ),
+    (
         "history: a restart forgets the horizon",
         "storage/store_compact.c",
         "job->inputs[0].first_index, job->last_horizon);",

@@ -237,6 +237,48 @@ TEST(store_history, f11_replaced_values_give_way_to_disk_space_memory_and_snapsh
     }
 }
 
+/* Flips a bit in each stored copy of @bytes, and returns their number. */
+static uint32_t corrupt(struct slice bytes)
+{
+    struct buf names = {0};
+    uint32_t count = 0;
+    sim_disk_names(&model.disk, &names);
+    for (uint64_t at = 0; at < names.size; at += strlen((const char *)names.data + at) + 1) {
+        const char *name = (const char *)names.data + at;
+        const struct slice file = sim_disk_file(&model.disk, name);
+        const uint8_t *found = file.size > 0 ? memmem(file.data, file.size, bytes.data, bytes.size)
+                                             : NULL;
+        if (found == NULL) continue;
+        sim_disk_flip(&model.disk, name, 8 * (uint64_t)(found - file.data));
+        count++;
+    }
+    buf_close(&names);
+    return count;
+}
+
+TEST(store_history, f10_a_corrupt_replaced_value_shortens_the_reach_and_loses_no_key)
+{
+    uint8_t marker[8];
+    start(4);
+    for (uint32_t i = 1; i <= 3; i++) change(EFFECT_PUT, i, 5 * KIB);
+    memcpy(marker, model.keys[2].value.data, sizeof marker);
+    change(EFFECT_DELETE, 3, 0);
+    for (uint32_t i = 0; i < 80; i++) change(EFFECT_PUT, 4 + i % 30, 3000);
+    const uint64_t index = change(EFFECT_PUT, 2, 100);
+    EXPECT_TRUE(has_previous(index));
+
+    EXPECT_EQ(corrupt(slice_of(marker, sizeof marker)), 1);
+    compact();
+    for (uint32_t round = 0; round < 2; round++) {
+        EXPECT_EQ(model.store->damage.count, 0);
+        EXPECT_LE(index, store_compacted_index(model.store));
+        EXPECT_FALSE(has_previous(index));
+        model_compare(&model);
+        restart();
+    }
+    stop();
+}
+
 TEST(store_history, deletes_of_a_key_that_keeps_coming_back_do_not_pile_up)
 {
     start(4);
