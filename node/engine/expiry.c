@@ -4,6 +4,7 @@
 #include "node/engine/overdue.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
 #include "storage/offsets.h"
 
 /* How many expired keys are deleted per batch, and how often: 50,000 per second alongside client commands, which
@@ -201,7 +202,7 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
     expiry->sweep_ms = now_ms + (is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS);
 }
 
-static void log_offset(struct shard *shard, int64_t offset_ms);
+static void log_time(struct shard *shard);
 
 uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
 {
@@ -225,7 +226,7 @@ uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
     /* Fields, and locked or inactive keys, cannot be deleted here, but any entry records the time. */
     if (must_log && has_overdue && batches_open_empty(batches) &&
         jobs_stamp_ms(&shard->jobs, shard->now) > stamp_ms)
-        log_offset(shard, shard->expiry.offset_ms);
+        log_time(shard);
     return newest + (batches_open_empty(batches) ? 0 : 1);
 }
 
@@ -271,22 +272,47 @@ static COLD bool delete_wall_expired(struct shard *shard)
     return is_done;
 }
 
-/* Logs that the wall clock is now @offset_ms ahead of log time. */
-static COLD void log_offset(struct shard *shard, int64_t offset_ms)
+static void put_offset(struct shard *shard, int64_t offset_ms)
 {
     struct buf value = {0};
     offsets_encode(offset_ms, shard->expiry.offset_ms, &value);
     shard_put_own(shard, slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE), buf_slice(&value));
     buf_close(&value);
     shard->expiry.offset_ms = offset_ms;
-    shard->expiry.is_logged = true;
+}
+
+/* Logs that the wall clock is now @offset_ms ahead of log time, and up to @lag_ms slow (clock_lag.h). */
+static COLD void log_offset(struct shard *shard, int64_t offset_ms, uint64_t lag_ms)
+{
+    struct expiry *expiry = &shard->expiry;
+    if (lag_ms != 0 && lag_ms == expiry->lag.logged_ms && offset_ms == expiry->offset_ms) {
+        /* Only the stamp is needed. Two more changes would displace the history of offsets. */
+        view_change(shard, (struct effect){.kind = EFFECT_EXPIRE_AT,
+                                           .key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE)});
+        return;
+    }
+
+    /* A plain step back must not look like a lag. */
+    if (lag_ms != 0 || offset_ms < expiry->offset_ms)
+        put_offset(shard, offset_ms + (int64_t)lag_ms);
+    put_offset(shard, offset_ms);
+    expiry->lag.logged_ms = lag_ms;
+    expiry->is_logged = true;
     shard->now = moment_of(shard->now.log_ms, offset_ms);
+}
+
+static void log_time(struct shard *shard)
+{
+    log_offset(shard, shard->expiry.offset_ms, shard->expiry.lag.logged_ms);
 }
 
 COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
 {
     const struct slice key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE);
     shard->expiry.is_logged = keydir_find(store_keys(shard->store), key) != NULL;
+    shard->expiry.lag.logged_ms = clock_lag_applied_ms(shard);
+    shard->expiry.lag.is_possible = shard->expiry.lag.logged_ms != 0 || !shard->expiry.is_logged ||
+                                    !clock_is_reported(replica_clock(shard->replica));
     shard->expiry.noted_ms = 0;
     shard->expiry.sweep_ms = now_ms;
     wall_clock_reset(&shard->expiry.wall_clock, now_ms);
@@ -306,7 +332,11 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
                                              store_last_stamp(shard->store) + QUIET_MS;
     const bool needs_offset = !expiry->is_logged && is_expiring;
-    if (!is_moved && !is_quiet && !needs_offset) return;
+    const uint64_t lag_ms = expiry->lag.is_possible
+                                ? clock_lag_update(shard, now_ms, is_moved ? moved_ms : 0)
+                                : 0;
+    const bool needs_lag = lag_ms != expiry->lag.logged_ms && expiry->is_logged;
+    if (!is_moved && !is_quiet && !needs_offset && !needs_lag) return;
     if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
     /* A locked key that has expired cannot be deleted yet, and a lower offset would revive it. */
     if (is_moved && moved_ms < 0 && shard->jobs.roll_forward != NULL) return;
@@ -315,13 +345,13 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     /* If more keys remain, the next call continues. */
     if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;
     if (is_moved) expiry->noted_ms = now_ms;
-    log_offset(shard, is_moved ? offset_ms : expiry->offset_ms);
+    log_offset(shard, is_moved ? offset_ms : expiry->offset_ms, lag_ms);
 }
 
 void expiry_mark(struct shard *shard, bool is_alone)
 {
     if (shard->expiry.is_logged || !(is_alone || shard->batches.open->has_expiry)) return;
-    log_offset(shard, shard->expiry.offset_ms);
+    log_time(shard);
 }
 
 uint64_t expiry_deadline(const struct shard *shard, uint64_t now_ms)

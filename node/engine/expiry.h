@@ -13,6 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/engine/clock_lag.h"
 #include "node/engine/wall_clock.h"
 
 struct downtime;
@@ -32,6 +33,7 @@ struct expiry {
     uint64_t overdue_ms;
     /* Not NULL: this new leader's time is provisional, so nothing may be executed (node/engine/run/downtime.h). */
     struct downtime *downtime;
+    struct clock_lag lag;
     struct wall_clock wall_clock;
 };
 

@@ -5,7 +5,6 @@
 #include "node/server/util/context.h"
 #include "storage/offsets.h"
 
-#define ERROR_MS_MAX 250
 #define WAIT_MS_MAX 1500u /* The voter that could decide between two clocks may be down. */
 
 /* A relative TTL makes this leader log the offset 0, whether or not that is right. */
@@ -26,7 +25,7 @@ static bool may_be_ahead(const struct shard *shard)
     const struct wall_clock *clock = &shard->expiry.wall_clock;
     if (clock->state != WALL_CLOCK_BOUNDED) return clock->state == WALL_CLOCK_UNKNOWN;
     const int64_t origin_ms = (int64_t)(shard->now.wall_ms - shard->core->now_ms);
-    return origin_ms > clock->origin_min_ms + ERROR_MS_MAX;
+    return origin_ms > clock->origin_min_ms + WALL_CLOCK_AGREEMENT_MS;
 }
 
 bool first_clock_defers(struct eval *eval)

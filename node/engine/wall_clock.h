@@ -19,6 +19,8 @@
 
 #define WALL_CLOCK_REQUEST (UINT64_C(1) << 63)
 #define WALL_CLOCK_STEP_MS 50 /* Smaller differences between clocks are ignored. */
+#define WALL_CLOCK_AGREEMENT_MS                                                                    \
+    250 /* Clocks that are further apart need another voter to decide. */
 #define WALL_CLOCK_JITTER_MS 10
 
 struct shard;

@@ -6,7 +6,7 @@ import unittest
 
 import harness
 from clockio import Clock
-from harness import Cluster
+from harness import Cluster, wait_until
 from redis_mode import Case
 from sharding import PATIENT, ShardedCluster
 
@@ -27,7 +27,8 @@ class Keys:
         self.sent_ms = now_ms()
         for tag in TAGS:
             node.call("SET", tag + "long", 1, "PX", HOUR_MS)
-            node.call("KV.LOCK", tag + "lock", HOUR_MS, "me")
+            node.call("KV.LOCK", tag + "lock", HOUR_MS // 2, "me")
+            node.call("PEXPIRE", tag + "lock", HOUR_MS)
         self.set_ms = now_ms()
         for tag in TAGS:
             node.call("SET", tag + "token", 1, "PX", DOWN_MS - ERROR_MS)
@@ -47,6 +48,13 @@ class Keys:
         assert node.call("HKEYS", "hash") == [b"kept"]
         self.expect_growth(node, "long", 0, 0)
         self.expect_growth(node, "lock", DOWN_MS, HOUR_MS)
+
+
+def clocks_of(cluster):
+    clocks = {node: Clock(node) for node in cluster.nodes}
+    for node, clock in clocks.items():
+        node.environment = clock.environment
+    return clocks
 
 
 def kill_all(cluster):
@@ -69,9 +77,7 @@ def expect_no_expired_reads(nodes):
 class Restart(unittest.TestCase):
     def test_f31_one_wrong_clock_expires_nothing_early(self):
         with Cluster(start=False, **PATIENT) as cluster:
-            clocks = {node: Clock(node) for node in cluster.nodes}
-            for node, clock in clocks.items():
-                node.environment = clock.environment
+            clocks = clocks_of(cluster)
             wrong = cluster.start().leader()
             keys = Keys(wrong)
             cluster.wait_converged()
@@ -84,6 +90,39 @@ class Restart(unittest.TestCase):
             for node in cluster.nodes:
                 node.wait_serving()
                 keys.expect_counted(node)
+
+    def test_f31_an_outage_that_a_slow_clock_hid_does_not_count_against_later_keys(self):
+        with Cluster(start=False, **PATIENT) as cluster:
+            clocks = clocks_of(cluster)
+            right, slow, absent = cluster.start().nodes
+            right.call("SET", "old", 1, "PX", HOUR_MS)
+            for node in cluster.nodes:
+                node.kill()
+            for node in right, absent:
+                clocks[node].set_ahead(2 * HOUR_MS / 1000)
+            for node in right, slow:
+                node.start()
+            right.wait_serving(30)
+            keys = Keys(right)
+
+            kill_all(cluster)
+            keys.expect_counted(cluster.start().leader())
+
+    def test_f31_a_first_leader_with_a_fast_clock_expires_nothing_early(self):
+        with Cluster(start=False, **PATIENT) as cluster:
+            clocks = clocks_of(cluster)
+            fast, *others = cluster.start().nodes
+            for node in cluster.nodes:
+                node.kill()
+            clocks[fast].set_ahead(2 * HOUR_MS / 1000)
+            for node in others:
+                node.start({"election-timeout": 30000})
+            fast.start({"park": 30000})
+            wait_until("the node has started", lambda: fast.call("PING"), pause=0.005)
+            # The command waits for the election, and so precedes the first samples of the other clocks.
+            fast.call("SET", "noon", 1, "PXAT", int(time.time() * 1000) + HOUR_MS, timeout=30)
+            self.assertIs(cluster.leader(), fast)
+            self.assertEqual(fast.call("EXISTS", "noon"), 1)
 
     def test_split_database(self):
         with ShardedCluster(3, shards=2, split=[0], **PATIENT) as cluster:

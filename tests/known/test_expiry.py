@@ -54,27 +54,30 @@ class Outage(Case):
         self.fail("the shard still accepts deletes")
 
 
-class SecondOutage(Outage):
-    def test_an_outage_does_not_count_against_a_later_key(self):
-        self.start(self.cluster(3, start=False, election_timeout=1000)).call("SET", "old", 1, "PX", MINUTES_MS)
-        self.restart(HOUR, 0).call("SET", "new", 1, "PX", MINUTES_MS)
-        client = self.restart(HOUR, 0, HOUR)
-        with expected_failure("0 != 1"):
-            self.assertEqual(client.call("EXISTS", "new"), 1)
-
-
 class MistakenLocks(Outage):
+    def use_up_pins(self, client):
+        for first in range(0, 2200, 100):
+            run(client, (("KV.LOCK", first + n, MINUTES_MS, "me") for n in range(100)))
+
+    def test_a_string_that_has_replaced_a_lock_expires(self):
+        client = self.start(self.cluster(start=False))
+        client.call("KV.LOCK", "job", 2 * MINUTES_MS, "me")
+        client.call("SET", "job", 1, "PX", MINUTES_MS)
+        client = self.restart(HOUR)
+        with expected_failure("1 != 0"):
+            self.assertEqual(client.call("EXISTS", "job"), 0)
+
     def test_a_string_beside_many_locks_expires(self):
         client = self.start(self.cluster(start=False))
         client.call("SET", "token", 1, "PX", MINUTES_MS)
-        for first in range(0, 2200, 100):
-            run(client, (("KV.LOCK", first + n, MINUTES_MS, "me") for n in range(100)))
+        self.use_up_pins(client)
         client = self.restart(HOUR)
         with expected_failure("1 != 0"):
             self.assertEqual(client.call("EXISTS", "token"), 0)
 
-    def test_a_lock_that_pexpire_has_lengthened_is_extended(self):
+    def test_one_of_many_locks_that_pexpire_has_lengthened_is_extended(self):
         client = self.start(self.cluster(start=False))
+        self.use_up_pins(client)
         for key in "plain", "lengthened":
             client.call("KV.LOCK", key, MINUTES_MS, "me")
         client.call("PEXPIRE", "lengthened", 2 * MINUTES_MS)
@@ -121,18 +124,43 @@ class UncountedDowntime(Outage):
 
 
 class ExpiredInRange(Outage):
-    def test_a_range_of_a_split_database_omits_expired_keys_on_a_full_disk(self):
-        disk = self.disk()
-        client = self.connect(self.sharded(split=[0], data_root=[disk.path], segment_size="1mb").nodes[0])
+    def expire_keys(self, disk, client):
+        """Returns a range whose keys have all expired."""
         # One of these expires soon after the disk is full, however long that takes.
         run(client, (("SET", f"{{p}}a{n:03}", 1, "EX", n) for n in range(1, 600)))
         set_at = time.monotonic()
         self.fill(disk, client)
         time.sleep(3)
         # Reading a single expired key would log the time.
-        end = f"{{p}}a{int(time.monotonic() - set_at):03}"
+        return "{p}a", f"{{p}}a{int(time.monotonic() - set_at):03}"
+
+    def test_a_range_with_its_revision_omits_expired_keys_on_a_full_disk(self):
+        disk = self.disk()
+        _, client = self.single(data_root=[disk.path], segment_size="1mb")
+        bounds = self.expire_keys(disk, client)
+        self.assertEqual(client.call("KV.RANGE", *bounds, "KEYS"), [])
+        revision, keys = client.call("KV.RANGE", *bounds, "KEYS", "REVISION")
+        self.assertEqual(client.call("KV.RANGE", *bounds, "KEYS", "AT", revision), keys)
         with expected_failure(r"\[b'\{p\}a"):
-            self.assertEqual(client.call("KV.RANGE", "{p}a", end, "KEYS"), [])
+            self.assertEqual(keys, [])
+
+    def test_a_range_of_a_split_database_omits_expired_keys_on_a_full_disk(self):
+        disk = self.disk()
+        client = self.connect(self.sharded(split=[0], data_root=[disk.path], segment_size="1mb").nodes[0])
+        bounds = self.expire_keys(disk, client)
+        with expected_failure(r"\[b'\{p\}a"):
+            self.assertEqual(client.call("KV.RANGE", *bounds, "KEYS"), [])
+
+    def test_a_local_range_with_its_revision_omits_expired_keys_without_a_leader(self):
+        cluster = self.cluster(3, reads="local", park=30000)
+        client = self.connect(cluster.nodes[0])
+        client.call("SET", "token", 1, "EX", 5)
+        wait_until("the key is applied", lambda: client.call("EXISTS", "token"), PATIENCE)
+        for node in cluster.nodes[1:]:
+            node.kill()
+        wait_until("the key has expired", lambda: not client.call("EXISTS", "token"), PATIENCE)
+        with expected_failure("token"):
+            self.assertEqual(client.call("KV.RANGE", "a", "z", "KEYS", "REVISION")[1], [])
 
 
 class ExpiredReads(Outage):

@@ -5,10 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/engine/shard.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/resp/resp.h"
-#include "node/server/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/format/metadata.h"
@@ -384,26 +382,6 @@ static bool is_broken_off(const struct resp_node *list)
     return errors == 1;
 }
 
-void check_past_turn(const struct sim_node *node)
-{
-    const struct shard *shard = node->core->shard;
-    if (node->shard == NULL || shard->store == NULL || !shard->was_ready) return;
-    if (!store_nospace(shard->store) && shard_may_delete(shard)) return;
-
-    struct moment *time = &node->shard->past.full_time;
-    if (shard->now.log_ms > time->log_ms) time->log_ms = shard->now.log_ms;
-    if (shard->now.wall_ms > time->wall_ms) time->wall_ms = shard->now.wall_ms;
-}
-
-/* A range of the present omits an expired key even if a full disk has kept that out of its revision. */
-static bool is_expiry_unlogged(const struct check_past_question *question, struct moment logged,
-                               uint64_t expiry)
-{
-    const struct moment time = question->epoch.shard->past.full_time;
-    return question->revision == 0 && time.log_ms > logged.log_ms && moment_passed(time, expiry) &&
-           !moment_passed(logged, expiry);
-}
-
 static void check_range(struct sim *sim, const struct check_past_question *question,
                         uint64_t revision, const struct resp_node *list)
 {
@@ -420,8 +398,7 @@ static void check_range(struct sim *sim, const struct check_past_question *quest
          entry = is_reverse ? keydir_previous(&cursor) : keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
         if (!is_in_range(question, info.key)) continue;
-        if (is_doubtful(&question->epoch.shard->past, revision, info.expiry_ms) ||
-            is_expiry_unlogged(question, now, info.expiry_ms)) {
+        if (is_doubtful(&question->epoch.shard->past, revision, info.expiry_ms)) {
             if (found == list->count || !is_same(question, row, &info)) continue;
         } else if (moment_passed(now, info.expiry_ms)) {
             continue;

@@ -22,7 +22,6 @@
 struct keydir;
 struct resp_node;
 struct sim;
-struct sim_node;
 struct sim_shard;
 
 #define CHECK_PAST_TOLD_MAX 5u
@@ -42,7 +41,6 @@ struct check_past {
         has_gap; /* One was never seen, because everybody had it in a base: nothing can be held against it. */
     uint64_t told[CHECK_PAST_TOLD_MAX]; /* revisions that some range was told at */
     uint32_t told_count;
-    struct moment full_time; /* The latest time of a leader whose disk was full. */
 };
 
 struct check_past_change {
@@ -84,8 +82,6 @@ bool check_past_expires(const struct check_past *past, const struct effect *effe
 /* True if @row has @count items and a value with that @hash, or rightly omits the string of @change. */
 bool check_past_has_value(const struct check_past *past, const struct resp_node *row,
                           uint64_t count, const struct check_past_change *change, uint64_t hash);
-/* Call after each event loop iteration of @node. */
-void check_past_turn(const struct sim_node *node);
 /* As KV.WATCH and KV.HISTORY call it. */
 const char *check_past_kind_of(const struct effect *effect);
 

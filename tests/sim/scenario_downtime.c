@@ -23,7 +23,9 @@ static int64_t number(struct sim *sim, const char *line)
 
 static void stop_all(struct sim *sim)
 {
-    for (uint32_t i = 0; i < sim->node_count; i++) sim_crash(sim, i, true);
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        if (sim->nodes[i].core != NULL) sim_crash(sim, i, true);
+    }
     sim_run_for(sim, DOWN_MS);
 }
 
@@ -149,6 +151,110 @@ TEST(downtime, f31_the_earlier_of_two_clocks_decides)
         } else {
             expect_paused(sim, "PTTL short");
         }
+        scenario_end(sim);
+    }
+}
+
+/* Restarts two of three nodes. The clock of @slow has stood still during the outage. */
+static struct sim *begin_with_lag(uint32_t slow)
+{
+    struct sim *sim = scenario_begin(3, 3, 86);
+    EXPECT_TEXT(ask(sim, "SET old 1 PX 900000"), OK_REPLY);
+    stop_all(sim);
+    sim->nodes[slow].wall_offset_ms = -DOWN_MS;
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(sim_start(sim, i));
+    EXPECT_TEXT(ask(sim, "SET c 1"), OK_REPLY);
+    return sim;
+}
+
+TEST(downtime, f31_an_outage_that_a_slow_clock_hid_does_not_count_against_later_keys)
+{
+    enum { NOTHING, IDLE, FLUSH, FAILOVER, COMPACTION, OUTAGE, EVENT_COUNT };
+    for (uint32_t variant = 0; variant < 2 * EVENT_COUNT; variant++) {
+        struct sim *sim = begin_with_lag(variant % 2);
+        const uint32_t event = variant / 2;
+        if (event == IDLE) sim_run_for(sim, 70000);
+        if (event == FLUSH) EXPECT_TEXT(ask(sim, "FLUSHALL"), OK_REPLY);
+        if (event == FAILOVER) sim_crash(sim, sim_leader(sim), true);
+        if (event == COMPACTION) scenario_fill(sim, 200);
+        if (event == OUTAGE) stop_all(sim);
+        for (uint32_t i = 0; i < 2; i++) {
+            if (sim->nodes[i].core == NULL) EXPECT_TRUE(sim_start(sim, i));
+        }
+
+        const uint64_t end_ms = set_keys(sim);
+        stop_all(sim);
+        start_all(sim);
+        expect_counted(sim, end_ms);
+        scenario_end(sim);
+    }
+}
+
+TEST(downtime, f31_a_slow_first_leader_does_not_lengthen_an_outage)
+{
+    struct sim *sim = scenario_begin(3, 3, 87);
+    stop_all(sim);
+    sim->nodes[0].wall_offset_ms = -DOWN_MS;
+    sim->nodes[1].config.election_timeout_ms = 2000;
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(sim_start(sim, i));
+    const uint64_t end_ms = set_keys(sim);
+    stop_all(sim);
+    start_all(sim);
+    expect_counted(sim, end_ms);
+    scenario_end(sim);
+}
+
+/* Nor does the doubt return when the third node stops first. */
+TEST(downtime, f31_a_third_clock_ends_the_doubt_about_a_fast_one)
+{
+    struct sim *sim = begin_with_lag(0);
+    sim->nodes[0].wall_offset_ms = HOUR_MS;
+    sim_run_for(sim, 3000);
+    start_all(sim);
+    sim_run_for(sim, 3000);
+    sim_crash(sim, 2, true);
+    sim_run_for(sim, 5000);
+
+    const uint64_t end_ms = set_keys(sim);
+    stop_all(sim);
+    start_all(sim);
+    expect_counted(sim, end_ms);
+    scenario_end(sim);
+}
+
+TEST(downtime, f31_counts_after_all_clocks_were_set_back)
+{
+    struct sim *sim = scenario_begin(1, 1, 88);
+    sim->nodes[0].wall_offset_ms = HOUR_MS;
+    sim_run_for(sim, 3000);
+    sim->nodes[0].wall_offset_ms = 0;
+    sim_run_for(sim, 3000);
+    const uint64_t end_ms = set_keys(sim);
+    stop_all(sim);
+    start_all(sim);
+    expect_counted(sim, end_ms);
+    scenario_end(sim);
+}
+
+TEST(downtime, keeps_a_lock_whose_ttl_a_redis_command_has_changed)
+{
+    static const char *const lines[] = {
+        "PEXPIRE {p}job 20000",
+        "GETEX {p}job EX 20",
+        "EVAL \"redis.call('set', 'c', 1) redis.call('expire', '{p}job', 10) "
+        "redis.call('expire', '{p}job', 20)\" 1 c",
+    };
+    for (uint32_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        struct sim *sim = begin(89);
+        EXPECT_TRUE(number(sim, "KV.LOCK {p}job 500 me") > 0);
+        EXPECT_TEXT(ask(sim, "SET {p}token 1 PX 400"), OK_REPLY);
+        EXPECT_EQ(number(sim, "PEXPIRE {p}token 20000"), 1);
+        EXPECT_TRUE(ask(sim, lines[i])[0] != '-');
+        sim_run_for(sim, 1000);
+        stop_all(sim);
+        start_all(sim);
+        expect_paused(sim, "PTTL {p}job");
+        EXPECT_TEXT(ask(sim, "GET {p}token"), NIL);
         scenario_end(sim);
     }
 }

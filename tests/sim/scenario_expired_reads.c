@@ -14,6 +14,7 @@ struct read {
 static const struct read reads[] = {
     {"KEYS *", "doc", false, false},
     {"KV.RANGE a ~", "doc", false, false},
+    {"KV.RANGE a ~ REVISION", "doc", false, false},
     {"KV.GET {p}doc", "stale", true, false},
     {"FT.SEARCH docs @stale:{old} NOCONTENT", "doc", true, false},
     {"FT.AGGREGATE docs * GROUPBY 1 @stale", "old", true, false},
@@ -165,19 +166,29 @@ TEST(expired_reads, range_of_a_split_database_during_a_pause_in_another)
     scenario_end(sim);
 }
 
-/* The first page goes by the current time. Its reader must not pass that time on to a read of the past. */
-TEST(expired_reads, a_page_at_a_revision_does_not_depend_on_the_previous_page)
+/* Without a leader, no newer revision can be created, and a local read is stale. */
+TEST(expired_reads, a_local_range_equals_a_read_at_its_revision)
 {
     char line[64];
-    struct sim *sim = begin_with(LOCAL);
-    struct sim_session *client = scenario_connect(sim, sim_leader(sim));
-    sim->nodes[sim_leader(sim)].config.sweep_interval_ms = 60000;
-    sim_run_for(sim, 1100);
-    EXPECT_TEXT(scenario_call(client, "SET d 1 PX 50"), OK_REPLY);
-    sim_run_for(sim, 100);
-    EXPECT_EQ(scenario_call(client, "KV.RANGE a z LIMIT 1 KEYS REVISION")[0], '*');
-    (void)snprintf(line, sizeof line, "KV.RANGE \"c\\x00\" z LIMIT 1 KEYS AT %lld",
-                   (long long)client->reply.nodes[1].integer);
-    for (uint32_t i = 0; i < 2; i++) EXPECT_TEXT(scenario_call(client, line), "*1\r\n" ONE(d));
-    scenario_end(sim);
+    for (uint32_t variant = 0; variant < 3; variant++) {
+        struct sim *sim = begin_with(LOCAL);
+        const uint32_t leader = sim_leader(sim);
+        struct sim_session *client = scenario_connect(sim, (leader + variant) % 3);
+        const bool has_leader = variant < 2;
+        sim->nodes[leader].config.sweep_interval_ms = 60000;
+        sim_run_for(sim, 1100);
+        EXPECT_TEXT(scenario_call(client, "SET d 1 PX 500"), OK_REPLY);
+        sim_run_for(sim, 600);
+        for (uint32_t i = 0; i < 2 && !has_leader; i++) sim_crash(sim, (leader + i) % 3, true);
+
+        EXPECT_TEXT(scenario_call(client, "KV.RANGE a z COUNT"), ":1\r\n");
+        EXPECT_EQ(scenario_call(client, "KV.RANGE a z COUNT REVISION")[0], '*');
+        EXPECT_EQ(client->reply.nodes[2].integer, has_leader ? 1 : 2);
+        (void)snprintf(line, sizeof line, "KV.RANGE a z COUNT AT %lld",
+                       (long long)client->reply.nodes[1].integer);
+        EXPECT_TEXT(scenario_call(client, line), has_leader ? ":1\r\n" : ":2\r\n");
+        for (uint32_t i = 0; i < 2 && !has_leader; i++)
+            EXPECT_TRUE(sim_start(sim, (leader + i) % 3));
+        scenario_end(sim);
+    }
 }

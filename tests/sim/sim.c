@@ -459,7 +459,6 @@ static void turn(struct sim *sim, struct sim_node *node)
         stopped(sim, node);
         return;
     }
-    check_past_turn(node);
     sim_fault_lead(sim, node);
     if (is_ahead(node) && sim_fault_ahead(sim, node)) return;
     if (sim_node_is_dynamic(node)) sim_net_follow(node);

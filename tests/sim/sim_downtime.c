@@ -11,9 +11,6 @@ void sim_downtime_note_restart(struct sim_downtime *downtime, uint64_t now_ms, u
                                bool has_warned)
 {
     const uint32_t wrong_count = (uint32_t)__builtin_popcount(downtime->wrong_nodes);
-    /* After a warning, the replicated wall clock may have been left behind. */
-    const bool had_warned = downtime->warned_ms != 0 && downtime->warned_ms < now_ms;
-    if (had_warned) downtime->carried_ms = downtime->ahead_ms + downtime->behind_ms;
     if (2 * wrong_count >= voter_count)
         downtime->error_ms = downtime->ahead_ms + downtime->behind_ms;
 
@@ -37,12 +34,6 @@ int64_t sim_downtime_late_ms(const struct sim_downtime *downtime, uint64_t set_m
 int64_t sim_downtime_pause_ms(const struct sim_downtime *downtime, uint64_t set_ms)
 {
     return downtime->resumed_ms > set_ms ? (int64_t)(downtime->resumed_ms - set_ms) : 0;
-}
-
-int64_t sim_downtime_carried_ms(const struct sim_downtime *downtime, uint64_t set_ms)
-{
-    const int64_t extra_ms = downtime->carried_ms - downtime->error_ms;
-    return downtime->resumed_ms > set_ms && extra_ms > 0 ? extra_ms : 0;
 }
 
 int64_t sim_downtime_blocked_ms(const struct sim_downtime *downtime, uint64_t set_ms)

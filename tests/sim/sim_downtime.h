@@ -16,8 +16,7 @@ struct sim_downtime {
     uint64_t warned_ms;   /* and when one last warned that it could not measure the downtime. */
     uint32_t wrong_nodes; /* A bit for each node whose clock has ever been wrong. */
     int64_t ahead_ms, behind_ms; /* The largest errors of those clocks. */
-    int64_t error_ms;   /* Their sum at the last restart at which correct clocks lacked a quorum. */
-    int64_t carried_ms; /* Their sum at the last restart that followed such a warning. */
+    int64_t error_ms; /* Their sum at the last restart at which correct clocks lacked a quorum. */
     uint64_t blocked_ms; /* When a leader last skipped the downtime to protect a lock. */
 };
 
@@ -31,8 +30,7 @@ int64_t sim_downtime_late_ms(const struct sim_downtime *downtime, uint64_t set_m
 /* The same for the pause of a lock. */
 int64_t sim_downtime_pause_ms(const struct sim_downtime *downtime, uint64_t set_ms);
 
-/* What known issues add: an earlier outage that is counted late, and an outage that is skipped. */
-int64_t sim_downtime_carried_ms(const struct sim_downtime *downtime, uint64_t set_ms);
+/* What a known issue adds: an outage that is skipped. */
 int64_t sim_downtime_blocked_ms(const struct sim_downtime *downtime, uint64_t set_ms);
 
 #endif

@@ -137,7 +137,6 @@ static void judge_gone(struct sim *sim, const struct sim_life *life)
         /* Both ends are rounded. */
         left_ms = (int64_t)life->left - (int64_t)((sim->now - life->called) / SIM_MS) - 2;
         left_ms -= sim_downtime_early_ms(&sim->lives.downtime, life->called / SIM_MS);
-        left_ms -= sim_downtime_carried_ms(&sim->lives.downtime, life->called / SIM_MS);
     }
     if (left_ms > 0) fail(sim, life, "gone", left_ms);
 }

@@ -413,8 +413,7 @@ TEST(mixed_exemption, known_issues_of_downtime_need_their_causes)
     sim_downtime_note_restart(downtime, 1, 3, true);
     assert_false(IS_EXEMPT(EARLY_TTL, .ms = 20000));
     sim_downtime_note_restart(downtime, NOW_MS, 3, false);
-    assert_true(IS_EXEMPT(EARLY_TTL, .ms = 20000));
-    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 25000));
+    assert_false(IS_EXEMPT(EARLY_TTL, .ms = 20000));
 
     assert_false(IS_EXEMPT(LATE_EXPIRY, .ms = 10000));
     downtime->blocked_ms = NOW_MS;

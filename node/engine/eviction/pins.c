@@ -79,6 +79,17 @@ void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms)
     }
 }
 
+void pins_extend(struct eval *eval, struct slice key, const struct item *item, uint64_t expiry_ms)
+{
+    struct pin pin;
+    if (item->type != KEY_STRING || item->expiry_ms == 0 || (expiry_ms & EXPIRY_WALL) != 0) return;
+
+    /* The pin of a held lock changes only together with @key, so other keys need not lock their absent pins. */
+    const struct slice name = name_of(eval->shard, eval->database, key, &pin);
+    const uint64_t pin_ms = view_find(eval->shard, RESERVED_SPACE, name, false).expiry_ms;
+    if (item->expiry_ms <= pin_ms && pin_ms < expiry_ms) pins_put(eval, key, expiry_ms);
+}
+
 void pins_remove(struct eval *eval, struct slice key)
 {
     struct pin pin;

@@ -31,6 +31,8 @@ static inline struct slice pins_token_key(void)
 bool pins_admit(struct eval *eval, struct slice key);
 /* Creates or extends the pin of @key, or that of its database. */
 void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms);
+/* If @key, with @item, is a lock with a pin of its own, makes that pin last until the key's new expiry. */
+void pins_extend(struct eval *eval, struct slice key, const struct item *item, uint64_t expiry_ms);
 void pins_remove(struct eval *eval, struct slice key);
 /* The same outside a command. */
 void pins_drop(struct shard *shard, uint32_t database, struct slice key);

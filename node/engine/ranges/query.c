@@ -121,14 +121,19 @@ static enum query_result wait_for_intents(struct query *query, struct eval *eval
     return QUERY_MORE;
 }
 
-static bool awaits_expiry(struct query *query)
+static bool has_overdue(const struct query *query, uint32_t database, uint64_t log_ms)
 {
-    const struct overdue_scope scope = {.database = query->database,
+    const struct overdue_scope scope = {.database = database,
                                         .from = buf_slice(&query->from),
                                         .end = buf_slice(&query->to),
                                         .pattern = buf_slice(&query->pattern),
                                         .ignores_fields = query->kind == QUERY_KEYS};
-    if (!overdue_exists(query->core->shard, query->overdue_ms, &scope)) return false;
+    return overdue_exists(query->core->shard, log_ms, &scope);
+}
+
+static bool awaits_expiry(struct query *query)
+{
+    if (!has_overdue(query, query->database, query->overdue_ms)) return false;
     if (!readindex_is_leader_full(query->core)) return true;
 
     query->expired_ms = query->overdue_ms;
@@ -171,18 +176,38 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
     return QUERY_AGAIN;
 }
 
+/* Such a query is followed by pages or a feed, so it must return exactly the keys of its revision. */
+static bool names_revision(const struct query *query)
+{
+    return query->options.has_at || query->options.tells_revision;
+}
+
+static bool needs_read_index(const struct query *query, const struct eval *eval)
+{
+    const struct shard *shard = eval->shard;
+    if (query->part != NULL) return query->part->revision > store_newest_revision(shard->store);
+    if (!readindex_is_spared(eval->core)) return true;
+
+    /* Only the leader can create a revision without the keys that have expired since the last one. */
+    return query->options.tells_revision && !query->options.has_at &&
+           replica_leader(shard->replica) != 0 && !store_nospace(shard->store) &&
+           has_overdue(query, eval->database, shard->now.log_ms);
+}
+
 static enum query_result wait_for_state(struct query *query, struct eval *eval)
 {
     struct core *core = eval->core;
     struct session *session = eval->session;
     if (session_is_forwarding(session) || session->wait_count > 0) return QUERY_MORE;
-    const bool is_recent = query->part != NULL
-                               ? query->part->revision <= store_newest_revision(core->shard->store)
-                               : readindex_is_spared(core);
+    bool is_recent = !needs_read_index(query, eval);
+    if (is_recent) session->head.read = (struct head_read){0};
     const enum readindex_state state = is_recent ? READINDEX_OK
                                                  : readindex_ready(core, &session->head.read);
     if (state == READINDEX_WAITS) return QUERY_MORE;
-    if (state == READINDEX_FAILED) return query_error(eval, READINDEX_FAILED_TEXT);
+    if (state == READINDEX_FAILED) {
+        is_recent = query->part == NULL && readindex_is_spared(core);
+        if (!is_recent) return query_error(eval, READINDEX_FAILED_TEXT);
+    }
 
     /* A read of the past goes by the time of its revision. */
     if (query->part == NULL && !query->options.has_at && query->kind != QUERY_HISTORY) {
@@ -268,9 +293,7 @@ static bool keep_page(struct query *query)
     const bool is_page = query->kind == QUERY_RANGE && query->past != NULL &&
                          !query->options.count_only && query->options.limit != UINT64_MAX &&
                          query->count == query->options.limit && query->done == query->count;
-    if (!is_page || (!query->options.has_at && !query->options.tells_revision)) return false;
-    /* The next page goes by the time of the revision, which this reader may have left behind. */
-    if (query->expired_ms != 0) return false;
+    if (!is_page || !names_revision(query)) return false;
     /* The next page of a split database begins after a key of any shard. */
     if (query->past->state != STORE_PAST_READY || query->part != NULL) return false;
     for (uint32_t i = 0; i < QUERY_PAGES_MAX && core->queries->pages[at] != NULL; i++) {
@@ -715,7 +738,8 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
     }
     if (err == ERR_AGAIN) return QUERY_MORE;
     if (err != OK) return handle_read_error(query, eval, err);
-    if (query->expired_ms > query->past->keys.now.log_ms && !space_has_elements(query->past->space))
+    if (!names_revision(query) && query->expired_ms > query->past->keys.now.log_ms &&
+        !space_has_elements(query->past->space))
         query->past->keys.now = moment_of(query->expired_ms,
                                           store_offset(eval->shard->store, query->revision));
     query->has_sent = false;

@@ -11,7 +11,6 @@
 #include "storage/base/mem.h"
 #include "storage/offsets.h"
 
-#define AGREEMENT_MS 250 /* Clocks that are further apart need another voter to decide. */
 #define WAIT_MS_MIN 1500u
 #define RETRY_MS 10u
 #define SLICE_KEYS 8192u
@@ -23,7 +22,14 @@ enum policy {
     POLICY_RESTORE, /* No key is exempt. */
 };
 
-enum stage { STAGE_MEASURE, STAGE_LIST_INTERNAL, STAGE_LIST_LOCKS, STAGE_EXTEND, STAGE_COMMIT };
+enum stage {
+    STAGE_MEASURE,
+    STAGE_LIST_INTERNAL,
+    STAGE_LIST_LOCKS,
+    STAGE_EXTEND,
+    STAGE_LOG_LAG,
+    STAGE_COMMIT,
+};
 
 struct downtime {
     enum policy policy;
@@ -75,7 +81,8 @@ static enum policy policy_of(const struct shard *shard)
 
 COLD uint64_t downtime_estimate_ms(const struct shard *shard, uint64_t wall_ms)
 {
-    const int64_t log_ms = (int64_t)wall_ms - shard->expiry.offset_ms;
+    const int64_t log_ms = (int64_t)wall_ms - shard->expiry.offset_ms -
+                           (int64_t)clock_lag_applied_ms(shard);
     return log_ms > 0 && policy_of(shard) != POLICY_PAUSE ? (uint64_t)log_ms : 0;
 }
 
@@ -104,7 +111,7 @@ static bool give_up(struct shard *shard, const char *reason)
                      "keys may outlive their TTLs by the time for which the cluster was down: %s",
                      reason);
     }
-    shard->expiry.downtime->stage = STAGE_COMMIT;
+    shard->expiry.downtime->stage = STAGE_LOG_LAG;
     return true;
 }
 
@@ -119,7 +126,7 @@ static bool measure(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
         return give_up(shard, "too many members run release 0.5 or older");
 
     const int64_t spread_ms = clock->origin_max_ms - clock->origin_min_ms;
-    if (clock->state == WALL_CLOCK_BOUNDED && spread_ms > AGREEMENT_MS) {
+    if (clock->state == WALL_CLOCK_BOUNDED && spread_ms > WALL_CLOCK_AGREEMENT_MS) {
         if (waited_ms < shard->config->election_timeout_ms * 3 / 2) return false;
         logger_write(shard->core, CONFIG_WARN, "downtime_uncertain",
                      "the members' clocks are up to %" PRId64
@@ -128,14 +135,24 @@ static bool measure(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     }
 
     const uint64_t agreed_ms = wall_clock_agreed(clock, shard->now.wall_ms, now_ms, wall_ms);
-    if (agreed_ms + AGREEMENT_MS < shard->now.wall_ms ||
+    if (agreed_ms + WALL_CLOCK_AGREEMENT_MS < shard->now.wall_ms ||
         agreed_ms >= CLOCK_LOG_MAX - shard->now.log_ms)
         return give_up(shard,
                        "the system clock contradicts the log: synchronize it before a start");
 
-    downtime->duration_ms = agreed_ms > shard->now.wall_ms ? agreed_ms - shard->now.wall_ms : 0;
+    const uint64_t lag_ms = shard->expiry.lag.logged_ms;
+    if (lag_ms > WALL_CLOCK_AGREEMENT_MS && downtime->policy != POLICY_PAUSE) {
+        logger_write(
+            shard->core, CONFIG_WARN, "downtime_uncertain",
+            "the members' clocks were up to %" PRIu64
+            " ms apart before the outage, so keys may expire late: synchronize the clocks with NTP",
+            lag_ms);
+    }
+
+    const uint64_t stopped_ms = shard->now.wall_ms + lag_ms;
+    downtime->duration_ms = agreed_ms > stopped_ms ? agreed_ms - stopped_ms : 0;
     if (downtime->policy == POLICY_PAUSE) {
-        downtime->stage = STAGE_COMMIT;
+        downtime->stage = STAGE_LOG_LAG;
     } else if (downtime->policy == POLICY_RESTORE || downtime->duration_ms == 0) {
         downtime->stage = STAGE_EXTEND;
     } else {
@@ -268,7 +285,19 @@ static bool extend_and_advance(struct shard *shard, uint64_t now_ms)
     logger_write(shard->core, CONFIG_INFO, "downtime_counted",
                  "the %" PRIu64 " ms since the last log entry count against TTLs",
                  downtime->duration_ms);
+    downtime->stage = STAGE_LOG_LAG;
+    return true;
+}
+
+/* A successor that hears the log time measures nothing, and learns of a possible lag only from the log. */
+static bool log_lag(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct downtime *downtime = shard->expiry.downtime;
     downtime->stage = STAGE_COMMIT;
+    if (clock_lag_update(shard, now_ms, 0) == 0) return true;
+
+    expiry_begin(shard, now_ms, wall_ms);
+    if (shard->expiry.lag.logged_ms != 0) downtime->batch = view_newest_batch(shard);
     return true;
 }
 
@@ -305,6 +334,7 @@ COLD void downtime_turn(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
         case STAGE_LIST_INTERNAL: continues = list_internal(shard, now_ms); break;
         case STAGE_LIST_LOCKS: continues = list_locks(shard, now_ms); break;
         case STAGE_EXTEND: continues = extend_and_advance(shard, now_ms); break;
+        case STAGE_LOG_LAG: continues = log_lag(shard, now_ms, wall_ms); break;
         case STAGE_COMMIT:
             clock_confirm(replica_clock(shard->replica));
             end_restore(shard);

@@ -3,7 +3,8 @@
  * If a new leader's whole quorum has restarted, nobody knows the log time (raft/clock.h). The leader then resumes from
  * the newest stamp, provisionally, and executes no command until it has:
  *
- *   1. measured the downtime: the quorum's wall clock (wall_clock.h) minus the replicated one;
+ *   1. measured the downtime: the quorum's wall clock (wall_clock.h) minus the replicated one and its possible lag
+ *      (clock_lag.h);
  *   2. extended the exempt keys by that much: the locks of KV.LOCK, their pins and the records of KV.ONCE;
  *   3. advanced the log time, with the entry that has the last extension, and applied that entry.
  *

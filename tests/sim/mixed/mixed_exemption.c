@@ -616,13 +616,6 @@ static bool is_downtime_underrated(const struct mixed_anomaly *anomaly)
     return is_extended_by(anomaly, sim_downtime_late_ms(downtime_of(anomaly), anomaly->set_ms));
 }
 
-static bool counts_earlier_outage(const struct mixed_anomaly *anomaly)
-{
-    const int64_t early_ms = sim_downtime_early_ms(downtime_of(anomaly), anomaly->set_ms);
-    const int64_t carried_ms = sim_downtime_carried_ms(downtime_of(anomaly), anomaly->set_ms);
-    return carried_ms > 0 && anomaly->ms <= early_ms + carried_ms + drift_ms(anomaly);
-}
-
 static bool is_downtime_blocked(const struct mixed_anomaly *anomaly)
 {
     const int64_t late_ms = sim_downtime_late_ms(downtime_of(anomaly), anomaly->set_ms);
