@@ -28,7 +28,7 @@ COLD uint64_t clock_lag_update(struct shard *shard, uint64_t now_ms, int64_t ste
     if (clock->state == WALL_CLOCK_UNKNOWN && lag_ms < (int64_t)lag->logged_ms)
         return lag->logged_ms;
     if (lag_ms <= WALL_CLOCK_AGREEMENT_MS) {
-        if (is_bounded && step_ms == 0) lag->is_possible = false;
+        if (is_bounded && step_ms == 0 && lag->logged_ms == 0) lag->is_possible = false;
         return 0;
     }
     return llabs(lag_ms - (int64_t)lag->logged_ms) > WALL_CLOCK_AGREEMENT_MS ? (uint64_t)lag_ms

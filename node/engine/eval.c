@@ -94,20 +94,28 @@ static NOINLINE bool stops_if_aborted(struct eval *eval)
     return true;
 }
 
-/* Each step may abort the running job. @is_counted: as a hit or a miss. */
-static struct item lock_and_find(struct eval *eval, struct slice key, bool is_counted)
+/* Returns false if the command must treat @key as absent. Each step may abort the running job. */
+static bool lock_key(struct eval *eval, uint16_t space, struct slice key, bool is_counted)
 {
-    const uint16_t space = eval_space(eval, key);
-    if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return (struct item){0};
+    if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return false;
     if (!eval_key_can_exist(key)) {
         if (is_counted) eval_note_read(eval, false);
-        return (struct item){0};
+        return false;
     }
     if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
-    if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, key))
+    if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, key)) return false;
+    return eval->job == NULL || job_lock_key(eval->job, space_database(space), key);
+}
+
+/* Commands reach values, elements and caches only through the items that this function returns.
+ * @is_counted: as a hit or a miss. */
+static struct item find(struct eval *eval, struct slice key, bool is_counted)
+{
+    const uint16_t space = eval_space(eval, key);
+    if (!lock_key(eval, space, key, is_counted)) {
+        if (eval->shard->jobs.running != NULL) (void)stops_if_aborted(eval); /* May not return. */
         return (struct item){0};
-    if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
-        return (struct item){0};
+    }
 
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
     eval_saw(eval, item.flight);
@@ -118,13 +126,7 @@ static struct item lock_and_find(struct eval *eval, struct slice key, bool is_co
     }
     if (eval->job != NULL) job_observe(eval->job, &item);
     if (is_counted) eval_note_read(eval, item.exists);
-    return item;
-}
 
-/* Commands reach values, elements and caches only through the items that this function returns. */
-static struct item find(struct eval *eval, struct slice key, bool is_counted)
-{
-    const struct item item = lock_and_find(eval, key, is_counted);
     if (eval->shard->jobs.running != NULL && stops_if_aborted(eval)) return (struct item){0};
     if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     return item;
@@ -437,17 +439,22 @@ bool eval_key_can_exist(struct slice key)
     return key.size > 0 && key.size <= KEY_SIZE_MAX;
 }
 
-bool eval_key_fits(struct eval *eval, struct slice key)
+static COLD bool unusual_key_fits(struct eval *eval, struct slice key)
 {
     if (reserved_key(key)) {
         return eval_error(
             eval,
             "KEYS_RESERVED keys that begin with the bytes 00 6b 76 00 are reserved for the server");
     }
-    if (eval_key_can_exist(key) || eval->command == NULL) return true;
+    if (eval->command == NULL) return true;
     /* A command such as SET or INCR creates every key that it names, and cannot be rolled back like a task. */
     const uint32_t kind = eval->command->flags & (CMD_WRITE | CMD_FREES | CMD_EXPIRY | CMD_TASK);
     return kind != CMD_WRITE || eval_requires_valid_key(eval, key);
+}
+
+FLATTEN bool eval_key_fits(struct eval *eval, struct slice key)
+{
+    return (eval_key_can_exist(key) && !reserved_key(key)) || unusual_key_fits(eval, key);
 }
 
 bool eval_requires_valid_key(struct eval *eval, struct slice key)

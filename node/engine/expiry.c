@@ -318,7 +318,14 @@ COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
     wall_clock_reset(&shard->expiry.wall_clock, now_ms);
 }
 
-void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
+static bool needs_stamp(const struct shard *shard)
+{
+    if (!spaces_have_expiry(store_spaces(shard->store))) return false;
+    return !shard->expiry.is_logged ||
+           jobs_stamp_ms(&shard->jobs, shard->now) >= store_last_stamp(shard->store) + QUIET_MS;
+}
+
+static NOINLINE void update_time(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
     struct expiry *expiry = &shard->expiry;
     const uint64_t agreed_ms = wall_clock_agreed(&expiry->wall_clock, shard->now.wall_ms, now_ms,
@@ -328,15 +335,11 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool is_due = expiry->noted_ms == 0 || now_ms - expiry->noted_ms >= OFFSET_REPEAT_MS;
     const bool is_moved = is_due &&
                           (moved_ms > WALL_CLOCK_STEP_MS || moved_ms < -WALL_CLOCK_STEP_MS);
-    const bool is_expiring = spaces_have_expiry(store_spaces(shard->store));
-    const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
-                                             store_last_stamp(shard->store) + QUIET_MS;
-    const bool needs_offset = !expiry->is_logged && is_expiring;
     const uint64_t lag_ms = expiry->lag.is_possible
                                 ? clock_lag_update(shard, now_ms, is_moved ? moved_ms : 0)
                                 : 0;
     const bool needs_lag = lag_ms != expiry->lag.logged_ms && expiry->is_logged;
-    if (!is_moved && !is_quiet && !needs_offset && !needs_lag) return;
+    if (!is_moved && !needs_lag && !needs_stamp(shard)) return;
     if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
     /* A locked key that has expired cannot be deleted yet, and a lower offset would revive it. */
     if (is_moved && moved_ms < 0 && shard->jobs.roll_forward != NULL) return;
@@ -346,6 +349,13 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;
     if (is_moved) expiry->noted_ms = now_ms;
     log_offset(shard, is_moved ? offset_ms : expiry->offset_ms, lag_ms);
+}
+
+void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
+{
+    const struct expiry *expiry = &shard->expiry;
+    if (expiry->wall_clock.is_unsettled || expiry->lag.is_possible || needs_stamp(shard))
+        update_time(shard, now_ms, wall_ms);
 }
 
 void expiry_mark(struct shard *shard, bool is_alone)
