@@ -30,7 +30,7 @@ LONG = False
 SLOW = 1
 # Set by the gate and the default suite, whose results must not depend on the machine's speed or on downloads.
 DETERMINISTIC = "TEST_DETERMINISTIC" in os.environ
-TEST_KEY_FILE = os.path.join(TOP, "tests/cluster/golden/master.key")
+TEST_KEY_FILE = os.path.join(TOP, "tests/cluster/golden/test-key.txt")
 ENCRYPTED = bool(os.environ.get("TEST_ENCRYPTED"))
 
 # Small segments, so that sealing happens in every run, and a short log for nodes that lag behind.
