@@ -54,6 +54,52 @@ class Outage(Case):
         self.fail("the shard still accepts deletes")
 
 
+class UndoAndClocks(Outage):
+    def start_three(self):
+        cluster = self.cluster(3, start=False, election_timeout=1000)
+        self.start(cluster).call("SET", "old", 1, "PX", MINUTES_MS)
+        return cluster
+
+    def undo(self, cluster, *words):
+        done = cluster.kvctl("undo", *words, "--yes", nodes=cluster.alive(), timeout=PATIENCE)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def test_a_restored_lock_pauses_in_an_outage(self):
+        cluster = self.start_three()
+        for words in ["KV.LOCK", "job", MINUTES_MS, "me"], ["FLUSHALL"]:
+            cluster.leader().call(*words)
+        self.undo(cluster, "flush")
+        self.assertEqual(cluster.leader().call("EXISTS", "job"), 1)
+        client = self.restart(HOUR, HOUR, HOUR)
+        with expected_failure("0 != 1"):
+            self.assertEqual(client.call("EXISTS", "job"), 1)
+
+    def correct_clock(self, cluster, client):
+        self.clocks[cluster.nodes[1]].set_ahead(HOUR)
+        wait_until("the wall clock is right", lambda: int(client.call("TIME")[0]) > time.time() + HOUR / 2, PATIENCE)
+
+    def test_a_restored_ttl_survives_a_correction_of_the_clock(self):
+        cluster = self.start_three()
+        client = self.restart(HOUR, 0)
+        client.call("SET", "session", 1, "PX", MINUTES_MS)
+        client.call("FLUSHALL")
+        self.undo(cluster, "flush")
+        self.assertEqual(client.call("EXISTS", "session"), 1)
+        self.correct_clock(cluster, client)
+        with expected_failure("0 != 1"):
+            self.assertEqual(client.call("EXISTS", "session"), 1)
+
+    def test_undo_since_finds_a_write_from_before_a_correction_of_the_clock(self):
+        cluster = self.start_three()
+        client = self.restart(HOUR, 0)
+        since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + HOUR - 60))
+        client.call("SET", "mistake", 1)
+        self.correct_clock(cluster, client)
+        self.undo(cluster, "since", since)
+        with expected_failure("1 != 0"):
+            self.assertEqual(client.call("EXISTS", "mistake"), 0)
+
+
 class MistakenLocks(Outage):
     def use_up_pins(self, client):
         for first in range(0, 2200, 100):
