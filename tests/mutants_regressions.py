@@ -211,4 +211,11 @@ MUTANTS = [
         "false",
         ["scenarios downtime.locks_that_have_moved"],
     ),
+    (
+        "flush: a reserved key names a revision from before its copy",
+        "node/engine/eval.c",
+        "if (eval->is_applied && reserved_in(",
+        "if (false && reserved_in(",
+        ["scenarios flush.a_change_of_a_reserved_key"],
+    ),
 ]

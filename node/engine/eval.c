@@ -237,6 +237,12 @@ static void check_written_key(struct eval *eval, struct slice key)
     if (eval->task != NULL && !eval_requires_valid_key(eval, key)) task_abort(eval);
 }
 
+/* A command that reads the applied state has not seen the copies of reserved keys that a flush in flight writes. */
+static COLD uint64_t previous_in_flight(const struct eval *eval, uint16_t space, struct slice key)
+{
+    return view_find(eval->shard, space, key, false).previous;
+}
+
 /* @built: NULL, or the value laid out (prepare.h). */
 static void add(struct eval *eval, struct effect effect, bool replaces, struct buf *built)
 {
@@ -246,6 +252,8 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     CHECK(!eval->is_local);
     CHECK((eval->command->flags & CMD_WRITE) != 0);
     CHECK(!eval->waits);
+    if (eval->is_applied && reserved_in(effect.space, effect.key))
+        effect.previous_revision = previous_in_flight(eval, effect.space, effect.key);
     if (effect.kind == EFFECT_PUT) check_written_key(eval, effect.key);
     if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */

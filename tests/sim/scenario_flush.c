@@ -1,5 +1,5 @@
-/* The grace period after a flush (storage/store_grace.h). */
-#include "tests/sim/scenario.h"
+/* Flushes and their grace period (storage/store_grace.h). */
+#include "tests/sim/scenario_shard.h"
 
 #include "storage/manifest.h"
 #include "storage/store_snapshot.h"
@@ -143,4 +143,23 @@ TEST(flush, optional_data_yields_to_a_snapshot_that_does_not_fit)
         disk->capacity = UINT64_MAX;
         scenario_end(sim);
     }
+}
+
+/* KV.BUDGET waits for the write before it, and the flush passes it. The simulator checks each previous revision. */
+TEST(flush, a_change_of_a_reserved_key_follows_the_copy_that_is_in_flight)
+{
+    static const char *const lines[] = {"SET k 1", "KV.BUDGET 1 MAXBYTES 2000000", "FLUSHALL"};
+    struct sim *sim = scenario_begin(1, 1, 9);
+    struct sim_session *clients[3];
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.BUDGET 1 MAXBYTES 1000000"), "+OK\r\n");
+    sim->net.delay_rare = 0;
+    sim->nodes[0].disk.latency_min = sim->nodes[0].disk.latency_max = 30 * SIM_MS;
+    for (uint32_t i = 0; i < 3; i++) {
+        clients[i] = scenario_connect(sim, 0);
+        sim_session_send(clients[i], "%s", lines[i]);
+        sim_run_for(sim, 5);
+    }
+    for (uint32_t i = 0; i < 3; i++)
+        EXPECT_TEXT(sim_session_receive(clients[i], SCENARIO_REPLY_MS), "+OK\r\n");
+    scenario_end(sim);
 }
