@@ -122,7 +122,7 @@ static uint64_t forward_keys(struct mirror *mirror, struct mirror_shard *shard, 
     return deadline_ms;
 }
 
-/* Log time stops during an outage, which has the same effect as a correction of the clock. */
+/* An outage that does not count against TTLs has the same effect as a correction of the clock. */
 static bool has_clock_changed(const struct dataset *dataset)
 {
     const uint64_t drift_ms = (uint64_t)store_offset(dataset->store, UINT64_MAX) -
