@@ -8,7 +8,7 @@ CHANGES = "scenarios validated.a_read_that_follows"
 MUTANTS = [
     ("validated reads, slots: a snapshot shows the keys that have moved", "node/search/search.c",
      "snapshot->has_foreign_keys", "false", ["scenarios search.a_cut_omits"]),
-    ("validated reads, fallback: a snapshot ignores a pause of expiry", "node/engine/jobs/job_snapshot.c",
+    ("validated reads, fallback: a snapshot ignores an unlogged expiry", "node/engine/jobs/job_snapshot.c",
      "if (job->held_all != 0 && has_unlogged", "if (false && has_unlogged", ["scenarios fallback.expired"]),
     ("validated reads, fallback: the locks stay", "node/engine/jobs/job_snapshot.c",
      "job_release_locks(job);", "", ["scenarios fallback.a_write"]),

@@ -176,6 +176,7 @@ TEST(read_snapshot, keys_and_fields_expire_on_time_under_a_reader)
 TEST(read_snapshot, keys_expire_together_although_a_pause_ends_before_the_snapshot_opens)
 {
     begin();
+    repeat(99, "c('set', 'earlier' .. i, 1, 'px', 90)");
     repeat(6, "c('set', 'k' .. i, 1, 'px', 100)");
     shard()->expiry.sweep_ms = UINT64_MAX;
     fixture_client(&fixture, 2)->session->head.task.pauses_expiry = true;
@@ -183,7 +184,7 @@ TEST(read_snapshot, keys_expire_together_although_a_pause_ends_before_the_snapsh
     pass(150);
 
     fixture.disk.latency_min = fixture.disk.latency_max = 50;
-    /* The reader first deletes one key, in an entry that has the time of the pause. */
+    /* The reader first deletes 100 keys, in an entry that has the time of the pause. */
     post(READER,
          "eval_ro \"" SPIN "return redis.call('exists', 'k1', 'k2', 'k3', 'k4', 'k5', 'k6')\" 0");
     UNTIL(job_of(READER) != NULL)

@@ -57,40 +57,6 @@ TEST(twopc_admission, coordinator_that_copies_its_arguments_admits_no_participan
     scenario_end(sim);
 }
 
-/* Fills the disks of the @shard that owns @key. */
-static void fill_disks(struct sim *sim, uint32_t shard, char key)
-{
-    static char line[6000] = "SET ? ";
-    for (uint32_t i = 0; i < sim->node_count; i++) sim_core(sim, shard, i)->disk.capacity = 0;
-    line[4] = key;
-    scenario_noise(line + 6, sizeof line - 7, 1);
-
-    /* One rejection is not enough: a new leader or a compaction may still find some space. */
-    for (uint32_t i = 0, rejected_count = 0; rejected_count < 15; i++) {
-        EXPECT_LT(i, 300);
-        const bool is_rejected = starts_with(sim_ask(sim, 0, 1000, line), "-NOSPACE");
-        rejected_count = is_rejected ? rejected_count + 1 : 0;
-        sim_run_for(sim, 100);
-    }
-
-    /* With this, the room that is left is too small for deletes as well. */
-    for (uint32_t i = 0; i < sim->node_count; i++)
-        sim_core(sim, shard, i)->config.segment_size *= 16;
-    char removal[8];
-    (void)snprintf(removal, sizeof removal, "DEL %c", key);
-    const char *reply = sim_ask(sim, 0, 1000, removal);
-    if (!starts_with(reply, "-NOSPACE")) fail_msg("%s: %s", removal, reply);
-}
-
-static void end_with_space(struct sim *sim, uint32_t shard)
-{
-    for (uint32_t i = 0; i < sim->node_count; i++) {
-        sim_core(sim, shard, i)->config.segment_size /= 16;
-        sim_core(sim, shard, i)->disk.capacity = UINT64_MAX;
-    }
-    scenario_end(sim);
-}
-
 TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelated_full_shard)
 {
     struct sim *sim = begin(60);

@@ -1,4 +1,5 @@
 /* A read of keys that cannot be validated holds its locks only until its shards have opened snapshots. */
+#include "node/engine/jobs/job_inner.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define LARGE_SIZE 5000000u /* More than a shard returns for a validated read. */
@@ -185,4 +186,28 @@ TEST(fallback, expired_keys_are_absent_while_a_script_pauses_expiry)
     expect_values(client, "*6\r\n" ONE(0) ONE(0) NIL NIL NIL);
     EXPECT_TEXT(scenario_call(client, "SCRIPT KILL"), OK_REPLY);
     scenario_end(sim);
+}
+
+/* The lock could not log the time, and a shard with disk space lets its snapshots go by the log. */
+TEST(fallback, expired_keys_are_absent_if_disk_space_returns_under_the_lock)
+{
+    struct sim *sim = begin_with_large_value(5, true);
+    struct sim_session *client = scenario_connect(sim, 0);
+    sim_session_send(client, "SETRANGE {b}large %u x", LARGE_SIZE);
+    EXPECT_EQ(receive(client)[0], ':');
+    EXPECT_TEXT(scenario_call(client, "MSETEX 3 {b}1 1 {b}2 1 {b}3 1 PX 40000"), ":1\r\n");
+    fill_disks(sim, BYSTANDER, 'b');
+    sim_run_for(sim, 40000);
+
+    struct sim_node *node = sim_shard_leader(sim, BYSTANDER);
+    const struct jobs *jobs = jobs_of(sim, BYSTANDER);
+    const uint64_t segment_size = node->config.segment_size;
+    node->core->shard->expiry.sweep_ms = node->core->now_ms + 1000;
+    sim_session_send(client, "MGET c p {b}1 {b}2 {b}3 {b}large");
+    RUN_UNTIL(sim, jobs->count > 0 && jobs->list[0]->held_all != 0)
+    for (uint32_t i = 0; i < 3; i++) sim_core(sim, BYSTANDER, i)->disk.capacity = UINT64_MAX;
+    node->config.segment_size = 0; /* The leader notices at once. */
+    expect_values(client, "*6\r\n" ONE(0) ONE(0) NIL NIL NIL);
+    node->config.segment_size = segment_size;
+    end_with_space(sim, BYSTANDER);
 }
