@@ -27,8 +27,7 @@ class Keys:
         self.sent_ms = now_ms()
         for tag in TAGS:
             node.call("SET", tag + "long", 1, "PX", HOUR_MS)
-            node.call("KV.LOCK", tag + "lock", HOUR_MS // 2, "me")
-            node.call("PEXPIRE", tag + "lock", HOUR_MS)
+            node.call("KV.LOCK", tag + "lock", HOUR_MS, "me")
         self.set_ms = now_ms()
         for tag in TAGS:
             node.call("SET", tag + "token", 1, "PX", DOWN_MS - ERROR_MS)
@@ -131,6 +130,14 @@ class Restart(unittest.TestCase):
             for node in cluster.start().nodes:
                 keys.expect_counted(node)
             expect_no_expired_reads(cluster.nodes)
+
+    def test_a_lock_that_pexpire_has_lengthened_pauses(self):
+        with Cluster(1) as cluster:
+            cluster.nodes[0].call("KV.LOCK", "job", HOUR_MS // 2, "me")
+            cluster.nodes[0].call("PEXPIRE", "job", HOUR_MS)
+            cluster.nodes[0].kill()
+            clocks_of(cluster)[cluster.nodes[0]].set_ahead(2 * HOUR_MS / 1000)
+            self.assertGreater(cluster.start().leader().call("PTTL", "job"), HOUR_MS // 2)
 
     def test_option_pauses_all_ttls(self):
         with Cluster(1, ttl_downtime="pause") as cluster:

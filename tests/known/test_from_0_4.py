@@ -9,6 +9,7 @@ import time
 
 from known import PATIENCE, Case, ask, expected_failure, happens, harness
 
+from clockio import Clock
 from harness import wait_until
 from test_upgrade import TODAY, addresses, build_release, replace, start_other
 
@@ -48,6 +49,21 @@ class Rollback(Upgrade):
             node.call("SETBIT", "seen", offset, 1)
         with expected_failure("newer"):
             self.assertIsNone(self.rollback_error(node))
+
+
+class LengthenedLock(Upgrade):
+    def test_a_lock_that_the_old_release_has_lengthened_pauses_in_an_outage(self):
+        node = self.old_node()
+        for key in "plain", "lengthened":
+            node.call("KV.LOCK", key, 600_000, "me")
+        node.call("EXPIRE", "lengthened", 1200)
+        clock = Clock(node)
+        clock.set_ahead(3600)
+        node.environment = clock.environment
+        replace(node, TODAY)
+        self.assertEqual(node.call("EXISTS", "plain"), 1)
+        with expected_failure("0 != 1"):
+            self.assertEqual(node.call("EXISTS", "lengthened"), 1)
 
 
 class StoppedMember(Case):
