@@ -241,8 +241,8 @@ TEST(downtime, keeps_a_lock_whose_ttl_a_redis_command_has_changed)
     static const char *const lines[] = {
         "PEXPIRE {p}job 20000",
         "GETEX {p}job EX 20",
-        "EVAL \"redis.call('set', 'c', 1) redis.call('expire', '{p}job', 10) "
-        "redis.call('expire', '{p}job', 20)\" 1 c",
+        ("EVAL \"redis.call('set', 'c', 1) redis.call('expire', '{p}job', 10) "
+         "redis.call('expire', '{p}job', 20)\" 1 c"),
     };
     for (uint32_t i = 0; i < sizeof lines / sizeof *lines; i++) {
         struct sim *sim = begin(89);
