@@ -10,6 +10,7 @@ SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
 IS_SWEEPING = "(shard->expiry.sweep_ms == shard->core->now_ms + shard->config->sweep_interval_ms)"
 READS = ["scenarios expired_reads"]
 DOWNTIME = ["scenarios downtime"]
+PINS = ["scenarios lock_pins"]
 
 MUTANTS = [
     (
@@ -184,10 +185,66 @@ MUTANTS = [
         DOWNTIME,
     ),
     (
-        "downtime: a lock outlasts its pin",
-        "node/commands/data/cmd_expiry.c",
-        "pins_extend(eval, eval->args[1], item, expiry_ms);",
+        "lock pins: EXPIRE lets a lock outlast its pin",
+        "node/engine/eval.c",
+        "expiry_ms != 0 && before->type == KEY_STRING",
+        "false",
+        PINS,
+    ),
+    (
+        "lock pins: SET lets a lock outlast its pin",
+        "node/engine/eval.c",
+        "expiry_ms != 0 && built == NULL",
+        "false",
+        PINS,
+    ),
+    (
+        "lock pins: a new key inherits a pin",
+        "node/engine/pins.c",
+        "if (is_update) {",
+        "if (is_update || key.size > 0) {",
+        PINS,
+    ),
+    (
+        "lock pins: a lock moves to another shard without its pin",
+        "node/transactions/planner/planner.c",
+        "planner->result_flags = result.flags;",
         "",
-        DOWNTIME,
+        PINS,
+    ),
+    (
+        "lock pins: an outage misses a pin in an intent",
+        "node/engine/pins.c",
+        "(void)eval_peek(eval, pins_token_key());",
+        "",
+        PINS,
+    ),
+    (
+        "lock pins: an outage misses a pin in flight",
+        "node/engine/run/downtime.c",
+        "return has_pin;",
+        "return has_pin && false;",
+        PINS,
+    ),
+    (
+        "lock pins: a pin expires during a pause of expiry",
+        "node/engine/expiry.c",
+        "info.expiry_ms > shard->jobs.paused_ms",
+        "false",
+        PINS,
+    ),
+    (
+        "lock pins: an extension overflows",
+        "node/engine/run/downtime.c",
+        "effect.expiry_ms > INT64_MAX",
+        "false",
+        PINS,
+    ),
+    (
+        "expired reads: a local range waits for slow disks",
+        "node/engine/ranges/query.c",
+        "read->ticket != 0 &&",
+        "false &&",
+        READS,
     ),
 ]

@@ -10,6 +10,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/pins.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
@@ -20,7 +21,7 @@
 #include "storage/format/string_chunk.h"
 #include "storage/store_disk.h"
 
-#define GC_TASKS_MAX 3u      /* for one key: its garbage, and two timers */
+#define EXTRA_EFFECTS_MAX 4u /* for one key: its garbage, two timers and its pin */
 #define SLICED_KEYS_MIN 256u /* A part with fewer keys does not pause. */
 #define INLINE_READ_KEYS_MAX 65536u
 #define NAMES_COUNT_MAX 1024u
@@ -181,8 +182,8 @@ uint64_t eval_expiry_at(struct eval *eval, uint64_t wall_ms)
     return log_ms > 0 ? (uint64_t)log_ms : 1;
 }
 
-/* Effects that it takes to leave the collections among its keys to the sweeper. */
-static uint64_t gc_tasks_of_keys(const struct eval *eval)
+/* Effects that it takes to leave the collections among its keys to the sweeper, and to update their pins. */
+static uint64_t extra_effects_of_keys(const struct eval *eval)
 {
     struct metadata metadata;
     uint64_t count = 0;
@@ -191,6 +192,7 @@ static uint64_t gc_tasks_of_keys(const struct eval *eval)
         const enum key_type type = view_subkeys(eval->shard, space_of_keys(eval->database),
                                                 eval->args[at], &metadata);
         count += type != KEY_STRING;
+        count += pins_has_own(eval, eval->args[at]);
         if (type == KEY_HASH)
             count += (metadata.dues[0] != 0 ? 1u : 0u) + (metadata.dues[1] != 0 ? 1u : 0u);
     }
@@ -205,7 +207,8 @@ bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
     if (eval->write_set != NULL)
         return (effects < SLICED_KEYS_MIN && bytes < MIB) || write_set_slice_keys(eval);
     if (write_set_is_promoted(eval)) return write_set_slice_keys(eval);
-    if (effects > max / (1 + GC_TASKS_MAX) && effects <= max) effects += gc_tasks_of_keys(eval);
+    if (effects > max / (1 + EXTRA_EFFECTS_MAX) && effects <= max)
+        effects += extra_effects_of_keys(eval);
     return (effects <= max && bytes <= COMMAND_SIZE_MAX) || write_set_slice_keys(eval);
 }
 
@@ -274,6 +277,9 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
 
 void eval_add(struct eval *eval, struct effect effect, bool replaces)
 {
+    /* An expiring string may be a lock, whose pin only eval_put() and eval_expire() maintain. */
+    if (effect.expiry_ms != 0 && effect.kind != EFFECT_DELETE && !space_has_elements(effect.space))
+        CHECK(effect_type(&effect) != KEY_STRING || reserved_key(effect.key));
     add(eval, effect, replaces, NULL);
 }
 
@@ -324,6 +330,11 @@ FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, u
     shard->value_stored_size += stored.size;
     shard->packed_count += is_packed;
     add(eval, effect, may_have_elements(before), built);
+    /* A second effect would copy a value that is laid out, and its size shows that it is no lock. */
+    if (expiry_ms != 0 && built == NULL)
+        pins_follow(eval, key, expiry_ms,
+                    before->exists && before->type == KEY_STRING &&
+                        value.size <= LOCK_OWNER_SIZE_MAX);
 }
 
 bool eval_fits_disk(struct eval *eval, uint64_t size)
@@ -400,6 +411,7 @@ void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms, const 
                         .space = eval_space(eval, key),
                         .key = key},
         false, NULL);
+    if (expiry_ms != 0 && before->type == KEY_STRING) pins_follow(eval, key, expiry_ms, true);
 }
 
 bool eval_flush(struct eval *eval, uint32_t databases)

@@ -163,7 +163,7 @@ bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint
 void eval_delete(struct eval *eval, struct slice key, const struct item *before);
 void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms,
                  const struct item *before);
-/* Any effect. @replaces: its key may hold a collection, whose elements are left to the sweeper. */
+/* Any other effect. @replaces: its key may hold a collection, whose elements are left to the sweeper. */
 void eval_add(struct eval *eval, struct effect effect, bool replaces);
 /* Packs the value of @effect if that is worth it; borrowed until the next one. */
 void eval_pack(struct eval *eval, struct effect *effect);

@@ -97,6 +97,10 @@ static void delete_applied(struct shard *shard, const struct expired *expired)
     const struct keydir_info info = keydir_info(expired->entry);
     const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
     if (hit.is_in_flight || hit.is_hidden) return;
+    /* A job that pauses expiry may yet renew the lock. */
+    if (shard->jobs.paused_ms != 0 && info.expiry_ms > shard->jobs.paused_ms &&
+        reserved_is_pin(info.key))
+        return;
     if (!ownership_is_active(shard, space_database(expired->space), info.key)) return;
     delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }

@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "node/engine/databases.h"
-#include "node/engine/eviction/pins.h"
 #include "node/engine/memory/ceiling.h"
+#include "node/engine/pins.h"
 #include "node/engine/shard.h"
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"

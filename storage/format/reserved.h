@@ -52,6 +52,13 @@ static inline bool reserved_is_alias(struct slice key)
     return key.size > size && memcmp(key.data, RESERVED_ALIAS, size) == 0;
 }
 
+/* Marks a key as a lock (node/engine/pins.h). */
+#define RESERVED_PIN RESERVED_PREFIX "pin:"
+static inline bool reserved_is_pin(struct slice key)
+{
+    return slice_has_prefix(key, slice_of(RESERVED_PIN, sizeof RESERVED_PIN - 1));
+}
+
 /* kvctl keeps the state of a copy in ordinary keys with this prefix. They are neither evicted nor indexed. */
 #define RESERVED_IMPORT_PREFIX "kvctl-import:"
 

@@ -453,6 +453,8 @@ static void count_reserved(struct keydir *keydir, const struct keydir_entry *ent
 {
     const bool is_new = sign > 0;
     keydir->reserved.count += is_new ? 1 : UINT64_MAX;
+    if (reserved_is_pin(keydir_entry_key(entry)))
+        keydir->reserved.pin_count += is_new ? 1 : UINT64_MAX;
     keydir->reserved.size += is_new ? entry->value_size : 0 - (uint64_t)entry->value_size;
 }
 
@@ -633,6 +635,7 @@ static void take_part(struct keydir *keydir, struct keydir *part)
     keydir->hash += part->hash;
     keydir->data_size += part->data_size;
     keydir->reserved.count += part->reserved.count;
+    keydir->reserved.pin_count += part->reserved.pin_count;
     keydir->reserved.size += part->reserved.size;
     keydir_destroy(part);
 }
@@ -705,9 +708,11 @@ void keydir_check(const struct keydir *keydir)
         if (!reserved_key(keydir_entry_key(entry)))
             data_size += keydir_entry_key(entry).size + entry->value_size;
         reserved.count += reserved_key(keydir_entry_key(entry));
+        reserved.pin_count += reserved_is_pin(keydir_entry_key(entry));
         reserved.size += reserved_key(keydir_entry_key(entry)) ? entry->value_size : 0;
     }
     CHECK(reserved.count == keydir->reserved.count);
+    CHECK(reserved.pin_count == keydir->reserved.pin_count);
     CHECK(reserved.size == keydir->reserved.size);
     CHECK(data_size == keydir->data_size);
     CHECK(hash == keydir->hash);

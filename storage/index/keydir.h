@@ -70,6 +70,7 @@ uint64_t keydir_visible(const struct keydir *keydir);
 struct keydir_reserved {
     uint64_t count;
     uint64_t size;
+    uint64_t pin_count;
 };
 struct keydir_reserved keydir_reserved(const struct keydir *keydir);
 /* Bytes of the visible keys and of their values as stored. Equal on all nodes. */

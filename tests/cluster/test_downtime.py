@@ -62,6 +62,21 @@ def kill_all(cluster):
     time.sleep(DOWN_MS / 1000)
 
 
+def start_with_lag(cluster):
+    """Restarts two nodes after two hours, which the clock of one has missed. Returns the other."""
+    clocks = clocks_of(cluster)
+    right, slow, absent = cluster.start().nodes
+    right.call("SET", "old", 1, "PX", HOUR_MS)
+    for node in cluster.nodes:
+        node.kill()
+    for node in right, absent:
+        clocks[node].set_ahead(2 * HOUR_MS / 1000)
+    for node in right, slow:
+        node.start()
+    right.wait_serving(30)
+    return right
+
+
 def expect_no_expired_reads(nodes):
     nodes[0].call("FT.CREATE", "offers", "PREFIX", 1, "offer", "SCHEMA", "city", "TAG")
     for node in nodes * 4:
@@ -92,17 +107,7 @@ class Restart(unittest.TestCase):
 
     def test_f31_an_outage_that_a_slow_clock_hid_does_not_count_against_later_keys(self):
         with Cluster(start=False, **PATIENT) as cluster:
-            clocks = clocks_of(cluster)
-            right, slow, absent = cluster.start().nodes
-            right.call("SET", "old", 1, "PX", HOUR_MS)
-            for node in cluster.nodes:
-                node.kill()
-            for node in right, absent:
-                clocks[node].set_ahead(2 * HOUR_MS / 1000)
-            for node in right, slow:
-                node.start()
-            right.wait_serving(30)
-            keys = Keys(right)
+            keys = Keys(start_with_lag(cluster))
 
             kill_all(cluster)
             keys.expect_counted(cluster.start().leader())
@@ -131,13 +136,19 @@ class Restart(unittest.TestCase):
                 keys.expect_counted(node)
             expect_no_expired_reads(cluster.nodes)
 
-    def test_a_lock_that_pexpire_has_lengthened_pauses(self):
-        with Cluster(1) as cluster:
-            cluster.nodes[0].call("KV.LOCK", "job", HOUR_MS // 2, "me")
-            cluster.nodes[0].call("PEXPIRE", "job", HOUR_MS)
-            cluster.nodes[0].kill()
-            clocks_of(cluster)[cluster.nodes[0]].set_ahead(2 * HOUR_MS / 1000)
-            self.assertGreater(cluster.start().leader().call("PTTL", "job"), HOUR_MS // 2)
+    def test_a_lock_that_redis_commands_have_renewed_and_moved_pauses(self):
+        with ShardedCluster(1, shards=2, split=[0], **PATIENT) as cluster:
+            node = cluster.nodes[0]
+            node.call("KV.LOCK", "{c}job", HOUR_MS // 3, "me")
+            node.call("PEXPIRE", "{c}job", HOUR_MS // 2)
+            node.call("RENAME", "{c}job", "{p}job")
+            node.call("SET", "{p}job", "me", "IFEQ", "me", "PX", HOUR_MS)
+            node.call("COPY", "{p}job", "{c}copy")
+            node.kill()
+            clocks_of(cluster)[node].set_ahead(2 * HOUR_MS / 1000)
+            cluster.start()
+            self.assertGreater(node.call("PTTL", "{p}job"), HOUR_MS // 2)
+            self.assertEqual(node.call("KEYS", "*"), [b"{p}job"])
 
     def test_option_pauses_all_ttls(self):
         with Cluster(1, ttl_downtime="pause") as cluster:

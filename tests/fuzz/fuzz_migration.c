@@ -1,7 +1,7 @@
 /* fuzz_migration.c - any bytes as the record, request and reply of a migration, and as the data that a target receives.
  * An abort must remove all that was imported. */
-#include "node/engine/eviction/pins.h"
 #include "node/engine/once_timed.h"
+#include "node/engine/pins.h"
 #include "tests/node/import_fixture.h"
 
 #define STEPS_MAX 8

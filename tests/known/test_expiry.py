@@ -100,18 +100,40 @@ class UndoAndClocks(Outage):
             self.assertEqual(client.call("EXISTS", "mistake"), 0)
 
 
+class LaggingClock(Outage):
+    def test_one_clock_that_is_behind_the_log_does_not_delay_expiry(self):
+        client = self.start(self.cluster(3, start=False, election_timeout=1000))
+        client.call("SET", "offer", 1, "EXAT", int(time.time()) + HOUR // 2)
+        client = self.restart(HOUR, -HOUR)
+        is_late = int(client.call("TIME")[0]) < time.time() + HOUR / 2
+        with expected_failure(r"\(True, 1\) != \(False, 0\)"):
+            self.assertEqual((is_late, client.call("EXISTS", "offer")), (False, 0))
+
+
+class LockWithoutTtl(Outage):
+    def test_a_lock_that_gets_a_ttl_again_is_extended(self):
+        client = self.start(self.cluster(start=False))
+        for words in ["MULTI"], ["KV.LOCK", "job", 100, "me"], ["PERSIST", "job"], ["EXEC"]:
+            client.call(*words)
+        time.sleep(0.2)
+        self.assertEqual(client.call("PEXPIRE", "job", MINUTES_MS), 1)
+        client = self.restart(HOUR)
+        with expected_failure("0 != 1"):
+            self.assertEqual(client.call("EXISTS", "job"), 1)
+
+    def test_a_string_with_the_name_of_a_deleted_lock_expires(self):
+        client = self.start(self.cluster(start=False))
+        for words in ["KV.LOCK", "job", MINUTES_MS, "me"], ["DEL", "job"], ["SET", "job", 1], ["PEXPIRE", "job", MINUTES_MS]:
+            client.call(*words)
+        client = self.restart(HOUR)
+        with expected_failure("1 != 0"):
+            self.assertEqual(client.call("EXISTS", "job"), 0)
+
+
 class MistakenLocks(Outage):
     def use_up_pins(self, client):
         for first in range(0, 2200, 100):
             run(client, (("KV.LOCK", first + n, MINUTES_MS, "me") for n in range(100)))
-
-    def test_a_string_that_has_replaced_a_lock_expires(self):
-        client = self.start(self.cluster(start=False))
-        client.call("KV.LOCK", "job", 2 * MINUTES_MS, "me")
-        client.call("SET", "job", 1, "PX", MINUTES_MS)
-        client = self.restart(HOUR)
-        with expected_failure("1 != 0"):
-            self.assertEqual(client.call("EXISTS", "job"), 0)
 
     def test_a_string_beside_many_locks_expires(self):
         client = self.start(self.cluster(start=False))

@@ -1,6 +1,6 @@
 /* Budgets and eviction policies on one node. */
-#include "node/engine/eviction/pins.h"
 #include "node/engine/memory/budget_size.h"
+#include "node/engine/pins.h"
 #include "node/engine/view.h"
 #include "storage/base/hash.h"
 #include "tests/node/turn_fixture.h"

@@ -1,6 +1,6 @@
 /* The parts of a migration, and its target against a scripted source. tests/sim/scenario_handover.c has both sides. */
-#include "node/engine/eviction/pins.h"
 #include "node/engine/once_timed.h"
+#include "node/engine/pins.h"
 #include "node/resp/slot.h"
 #include "node/sharding/migration/migration_changes.h"
 #include "node/sharding/migration/migration_clock.h"

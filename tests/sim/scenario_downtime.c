@@ -1,40 +1,11 @@
 /* TTLs across a restart of all nodes (node/engine/run/downtime.h). */
-#include "node/engine/eviction/pins.h"
+#include "node/engine/pins.h"
 #include "node/engine/slots/migration_record.h"
-#include "tests/sim/scenario_twopc.h"
+#include "tests/sim/scenario_downtime.h"
 
 #define HOUR_MS 3600000
-#define DOWN_MS 30000
-#define SHORT_MS 20000
 #define LONG_MS 200000
 #define ERROR_MS 100
-
-static const char *ask(struct sim *sim, const char *line)
-{
-    return scenario_ask(sim, NOBODY, line);
-}
-
-static int64_t number(struct sim *sim, const char *line)
-{
-    const char *reply = ask(sim, line);
-    if (reply[0] != ':') fail_msg("%s: %s", line, reply);
-    return strtoll(reply + 1, NULL, 10);
-}
-
-static void stop_all(struct sim *sim)
-{
-    for (uint32_t i = 0; i < sim->node_count; i++) {
-        if (sim->nodes[i].core != NULL) sim_crash(sim, i, true);
-    }
-    sim_run_for(sim, DOWN_MS);
-}
-
-static void start_all(struct sim *sim)
-{
-    for (uint32_t i = 0; i < sim->node_count; i++) {
-        if (sim->nodes[i].core == NULL) EXPECT_TRUE(sim_start(sim, i));
-    }
-}
 
 /* Returns the time at which the keys "long" and "noon" expire. */
 static uint64_t set_keys(struct sim *sim)
@@ -53,11 +24,6 @@ static void expect_end(struct sim *sim, const char *line, uint64_t end_ms)
 {
     const int64_t left_ms = number(sim, line);
     assert_in_range(sim_right_ms(sim) + (uint64_t)left_ms, end_ms - ERROR_MS, end_ms + ERROR_MS);
-}
-
-static void expect_paused(struct sim *sim, const char *line)
-{
-    assert_in_range(number(sim, line), SHORT_MS - 5000, SHORT_MS);
 }
 
 static void expect_counted(struct sim *sim, uint64_t end_ms)
@@ -236,29 +202,6 @@ TEST(downtime, f31_counts_after_all_clocks_were_set_back)
     scenario_end(sim);
 }
 
-TEST(downtime, keeps_a_lock_whose_ttl_a_redis_command_has_changed)
-{
-    static const char *const lines[] = {
-        "PEXPIRE {p}job 20000",
-        "GETEX {p}job EX 20",
-        ("EVAL \"redis.call('set', 'c', 1) redis.call('expire', '{p}job', 10) "
-         "redis.call('expire', '{p}job', 20)\" 1 c"),
-    };
-    for (uint32_t i = 0; i < sizeof lines / sizeof *lines; i++) {
-        struct sim *sim = begin(89);
-        EXPECT_TRUE(number(sim, "KV.LOCK {p}job 500 me") > 0);
-        EXPECT_TEXT(ask(sim, "SET {p}token 1 PX 400"), OK_REPLY);
-        EXPECT_EQ(number(sim, "PEXPIRE {p}token 20000"), 1);
-        EXPECT_TRUE(ask(sim, lines[i])[0] != '-');
-        sim_run_for(sim, 1000);
-        stop_all(sim);
-        start_all(sim);
-        expect_paused(sim, "PTTL {p}job");
-        EXPECT_TEXT(ask(sim, "GET {p}token"), NIL);
-        scenario_end(sim);
-    }
-}
-
 static uint32_t measuring_node(const struct sim *sim)
 {
     for (uint32_t i = 0; i < sim->node_count; i++) {
@@ -280,6 +223,29 @@ TEST(downtime, f53_is_counted_once_whenever_the_new_leader_fails)
         sim_run_until(sim, sim->now + step * step * 25);
         sim_crash(sim, leader, true);
         if (step % 2 == 0) start_all(sim);
+        expect_counted(sim, end_ms);
+        scenario_end(sim);
+    }
+}
+
+TEST(downtime, f53_a_lag_is_not_forgotten_whenever_the_new_leader_fails)
+{
+    for (uint64_t step = 0; step < 16; step++) {
+        struct sim *sim = scenario_begin(3, 3, 86);
+        EXPECT_TEXT(ask(sim, "SET old 1 PX 900000"), OK_REPLY);
+        stop_all(sim);
+        sim->nodes[step % 2].wall_offset_ms = -DOWN_MS;
+        for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(sim_start(sim, i));
+        RUN_UNTIL(sim, measuring_node(sim) != NOBODY)
+        const uint32_t leader = measuring_node(sim);
+        RUN_UNTIL(sim, sim->nodes[leader].core->shard->expiry.lag.logged_ms != 0)
+        sim_run_until(sim, sim->now + step * step * 25);
+        sim_crash(sim, leader, true);
+        EXPECT_TRUE(sim_start(sim, leader));
+
+        const uint64_t end_ms = set_keys(sim);
+        stop_all(sim);
+        start_all(sim);
         expect_counted(sim, end_ms);
         scenario_end(sim);
     }

@@ -192,3 +192,22 @@ TEST(expired_reads, a_local_range_equals_a_read_at_its_revision)
         scenario_end(sim);
     }
 }
+
+TEST(expired_reads, a_local_range_does_not_wait_long_for_slow_disks)
+{
+    struct sim *sim = begin_with(LOCAL);
+    struct sim_session *client = connect_follower(sim, false);
+    const uint64_t timeout_ms = sim->nodes[0].config.election_timeout_ms;
+    EXPECT_TEXT(scenario_call(client, "SET d 1 PX 500"), OK_REPLY);
+    sim_run_for(sim, 490);
+    for (uint32_t i = 0; i < 3; i++)
+        sim->nodes[i].disk.latency_min = sim->nodes[i].disk.latency_max = 4 * timeout_ms * SIM_MS;
+    sim_run_for(sim, 20);
+
+    sim_session_send(client, "KV.RANGE a z COUNT REVISION");
+    EXPECT_TEXT(sim_session_receive(client, timeout_ms / 2), "");
+    EXPECT_EQ(sim_session_receive(client, timeout_ms)[0], '*');
+    for (uint32_t i = 0; i < 3; i++)
+        sim->nodes[i].disk.latency_min = sim->nodes[i].disk.latency_max = SIM_MS;
+    scenario_end(sim);
+}

@@ -1,7 +1,6 @@
 /* cmd_expiry.c - commands on when keys expire. */
 #include "node/commands/data/cmd_expiry.h"
 
-#include "node/engine/eviction/pins.h"
 #include "node/engine/first_clock.h"
 #include "node/engine/shard.h"
 
@@ -90,12 +89,6 @@ bool cmd_expiry_allows(const struct eval *eval, uint32_t conditions, uint64_t cu
     return true;
 }
 
-void cmd_expiry_set(struct eval *eval, uint64_t expiry_ms, const struct item *item)
-{
-    eval_expire(eval, eval->args[1], expiry_ms, item);
-    pins_extend(eval, eval->args[1], item, expiry_ms);
-}
-
 static void expire_at(struct eval *eval, enum expiry_kind kind)
 {
     uint32_t options = 0;
@@ -110,7 +103,7 @@ static void expire_at(struct eval *eval, enum expiry_kind kind)
     if (eval_is_past(eval, wanted)) {
         eval_delete(eval, eval->args[1], &item);
     } else {
-        cmd_expiry_set(eval, wanted, &item);
+        eval_expire(eval, eval->args[1], wanted, &item);
     }
     resp_put_int(eval->out, 1);
 }

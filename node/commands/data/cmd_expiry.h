@@ -18,7 +18,5 @@ uint32_t cmd_expiry_condition(struct slice word);
 /* Returns whether @conditions allow the expiry @wanted to replace @current. */
 bool cmd_expiry_allows(const struct eval *eval, uint32_t conditions, uint64_t current,
                        uint64_t wanted);
-/* Changes the expiry of the command's key, which has @item. A lock of KV.LOCK remains one. */
-void cmd_expiry_set(struct eval *eval, uint64_t expiry_ms, const struct item *item);
 
 #endif

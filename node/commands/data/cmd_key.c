@@ -3,6 +3,7 @@
 #include "node/commands/data/cmd_string.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
+#include "node/engine/pins.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_filter.h"
@@ -100,7 +101,9 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     const bool is_put = eval_put_copy(eval, target->key, value, from->expiry_ms, to);
     eval->database = own;
     if (!is_put) task_abort(eval);
-    if (target->from_event != EVENT_NONE) eval_delete(eval, eval->args[1], from);
+    if (target->from_event == EVENT_NONE) return;
+    eval_delete(eval, eval->args[1], from);
+    pins_move(eval, eval->args[1], from->expiry_ms, target->database, target->key);
 }
 
 static enum transfer transfer_json(struct eval *eval, uint64_t expiry_ms,

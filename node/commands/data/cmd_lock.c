@@ -8,8 +8,8 @@
 #include <stdio.h>
 
 #include "node/engine/eval.h"
-#include "node/engine/eviction/pins.h"
 #include "node/engine/kvlock.h"
+#include "node/engine/pins.h"
 #include "node/server/util/context.h"
 
 #define TTL_MS_MAX (365ull * 24 * 3600 * 1000)

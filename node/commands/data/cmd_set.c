@@ -185,7 +185,7 @@ void cmd_getex(struct eval *eval)
     if (eval_is_past(eval, options.expiry_ms)) {
         eval_delete(eval, eval->args[1], &item);
     } else if (options.expiry_kind != EXPIRY_NONE || (options.persist && item.expiry_ms != 0)) {
-        cmd_expiry_set(eval, options.expiry_ms, &item);
+        eval_expire(eval, eval->args[1], options.expiry_ms, &item);
     }
 }
 

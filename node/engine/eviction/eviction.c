@@ -2,9 +2,9 @@
 
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
-#include "node/engine/eviction/pins.h"
 #include "node/engine/eviction/victims.h"
 #include "node/engine/memory/budget_size.h"
+#include "node/engine/pins.h"
 #include "node/engine/slots/ownership_budget.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"

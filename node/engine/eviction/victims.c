@@ -1,8 +1,8 @@
 #include "node/engine/eviction/victims.h"
 
-#include "node/engine/eviction/pins.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/memory/budget_size.h"
+#include "node/engine/pins.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 

@@ -60,6 +60,7 @@ struct write_set {
      * committed. A part that needs a key which is neither owned nor imported is rolled back. */
     bool has_fetched;
     bool is_copying;         /* The running command makes or restores a cross-shard copy. */
+    bool copies_lock;        /* The running operation exports or receives a lock (pins.h). */
     uint32_t import_ordinal; /* The copies before this effect are out of date. */
     struct buf *missing;     /* Gets those keys: u8 database as clients name it, sized key. */
     uint16_t flushed;        /* The stored databases that its intent flushes. */

@@ -188,6 +188,12 @@ static bool needs_read_index(const struct query *query, const struct eval *eval)
     if (query->part != NULL) return query->part->revision > store_newest_revision(shard->store);
     if (!readindex_is_spared(eval->core)) return true;
 
+    /* Local reads stay available on a node that lags. */
+    const struct head_read *read = &eval->session->head.read;
+    if (read->ticket != 0 &&
+        eval->core->now_ms - read->since_ms >= shard->config->election_timeout_ms)
+        return false;
+
     /* Only the leader can create a revision without the keys that have expired since the last one. */
     return query->options.tells_revision && !query->options.has_at &&
            replica_leader(shard->replica) != 0 && !store_nospace(shard->store) &&

@@ -2,9 +2,9 @@
 
 #include <inttypes.h>
 
-#include "node/engine/eviction/pins.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/once_timed.h"
+#include "node/engine/pins.h"
 #include "node/engine/view.h"
 #include "node/server/util/context.h"
 #include "node/server/util/logger.h"
@@ -171,6 +171,20 @@ static bool is_in_transaction(struct shard *shard, uint16_t space, struct slice 
            lock_check_write(shard, NULL, space_database(space), key) != 0;
 }
 
+/* A transaction that has just been resolved has released its locks, but is not applied yet. */
+static bool has_pin_in_flight(const struct shard *shard)
+{
+    struct buf keys = {0};
+    bool has_pin = false;
+    batches_keys(&shard->batches, false, &keys);
+    for (struct reader reader = reader_of(buf_slice(&keys)); reader.at != reader.end;) {
+        const struct slice key = reader_sized(&reader);
+        has_pin |= reserved_is_pin(key) && view_find(shard, RESERVED_SPACE, key, false).exists;
+    }
+    buf_close(&keys);
+    return has_pin;
+}
+
 static bool await_transactions(struct shard *shard, uint64_t now_ms)
 {
     struct downtime *downtime = shard->expiry.downtime;
@@ -193,7 +207,7 @@ static bool list_internal(struct shard *shard, uint64_t now_ms)
     downtime->exempt.size = downtime->last_pin_ms = 0;
 
     /* A transaction may also create such keys. It then holds the token counter, but a new record has no such sign. */
-    if (is_in_transaction(shard, RESERVED_SPACE, pins_token_key()))
+    if (is_in_transaction(shard, RESERVED_SPACE, pins_token_key()) || has_pin_in_flight(shard))
         return await_transactions(shard, now_ms);
     if ((shard->intents.databases != 0 || shard->jobs.roll_forward != NULL) &&
         downtime->duration_ms >= shard->config->once_retention_ms / 2 &&
@@ -212,7 +226,7 @@ static bool list_internal(struct shard *shard, uint64_t now_ms)
             return await_transactions(shard, now_ms);
         }
         add_exempt(downtime, RESERVED_SPACE, info.key);
-        if (pins_is_pin(info.key) && info.expiry_ms > downtime->last_pin_ms)
+        if (reserved_is_pin(info.key) && info.expiry_ms > downtime->last_pin_ms)
             downtime->last_pin_ms = info.expiry_ms;
     }
 
@@ -276,6 +290,8 @@ static bool extend_and_advance(struct shard *shard, uint64_t now_ms)
         const struct item item = view_find(shard, effect.space, effect.key, false);
         if (item.expiry_ms == 0 || moment_passed(shard->now, item.expiry_ms)) continue;
         effect.expiry_ms = item.expiry_ms + downtime->duration_ms;
+        /* The top bit would turn it into an absolute time in the past. */
+        if (effect.expiry_ms > INT64_MAX) effect.expiry_ms = INT64_MAX;
         view_change(shard, effect);
         downtime->batch = shard->batches.open->number;
     }

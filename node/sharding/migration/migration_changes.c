@@ -1,6 +1,6 @@
 #include "node/sharding/migration/migration_changes.h"
 
-#include "node/engine/eviction/pins.h"
+#include "node/engine/pins.h"
 #include "node/engine/shard.h"
 #include "storage/base/check.h"
 

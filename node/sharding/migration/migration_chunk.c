@@ -1,7 +1,7 @@
 #include "node/sharding/migration/migration_chunk.h"
 
-#include "node/engine/eviction/pins.h"
 #include "node/engine/once_timed.h"
+#include "node/engine/pins.h"
 #include "node/engine/shard.h"
 #include "node/engine/touches_history.h"
 #include "storage/base/check.h"

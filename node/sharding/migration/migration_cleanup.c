@@ -1,7 +1,7 @@
 /* migration_cleanup.c - deletes the copy that a migration leaves behind: the source's, or after an abort the target's.
  *
  * Nothing else writes to slots that the shard does not own, so one scan finds all keys. A new leader starts again. */
-#include "node/engine/eviction/pins.h"
+#include "node/engine/pins.h"
 #include "node/sharding/migration/migration_inner.h"
 #include "storage/base/check.h"
 

@@ -1,7 +1,7 @@
 /* migration_ingest.c - turns the payloads that the target receives into effects of its own log. */
 #include "node/engine/cluster_version.h"
-#include "node/engine/eviction/pins.h"
 #include "node/engine/once_timed.h"
+#include "node/engine/pins.h"
 #include "node/sharding/migration/migration.h"
 #include "node/sharding/migration/migration_inner.h"
 #include "node/transactions/cmd_once.h"

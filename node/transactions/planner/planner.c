@@ -59,8 +59,9 @@ struct planner *planner_open(struct write_set *write_set)
 
 void planner_close(struct planner *planner)
 {
-    struct buf *bufs[] = {&planner->key_list, &planner->args,     &planner->data,
-                          &planner->items,    &planner->deferred, &planner->replies};
+    struct buf *bufs[] = {&planner->key_list,    &planner->args,     &planner->data,
+                          &planner->items,       &planner->deferred, &planner->replies,
+                          &planner->export_flags};
     if (planner->cuts != NULL) planner_end_cut(planner);
     if (planner->locks_for_read) planner_end_read_lock(planner);
     for (uint32_t i = 0; i < sizeof bufs / sizeof bufs[0]; i++)
@@ -211,6 +212,7 @@ bool planner_take(struct planner *planner, uint64_t shard, struct slice *reply)
     const struct operation_result result = planner_receive(planner, shard);
     planner_account(planner->part, &result);
     *reply = result.reply;
+    planner->result_flags = result.flags;
     if (reply->data[0] != RESP_ERROR) return true;
     /* A failure such as NOSPACE rolls a script back, so an ordinary error must not hide it. */
     if (has_failed(planner) && result.failure == EVAL_NO_FAILURE) return false;
@@ -291,7 +293,7 @@ struct planner *planner_begin(struct eval *part)
     struct planner *planner = eval_job_of(part)->planner;
     planner->part = part;
     planner->begin = part->out->size;
-    planner->kept_size = 0;
+    planner->kept_size = planner->export_flags.size = 0;
     planner->shards = planner->key_list.size = planner->data.size = planner->items.size = 0;
     add_keys(planner, getkeys_fixed(part->command, part->count));
     add_keys(planner, getkeys_movable(part->command, part->args, part->count));

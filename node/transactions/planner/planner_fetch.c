@@ -50,6 +50,7 @@ static bool export_keys(struct planner *planner, struct slice keys, uint64_t cou
             planner_check_copy_size(planner, planner->data.size + reply.size);
             put_key(&planner->data, batch[i].database, batch[i].key);
             buf_sized(&planner->data, reply);
+            buf_u8(&planner->export_flags, planner->result_flags & OPERATION_PINNED);
             twopc_link_release(planner->coordinator.links[batch[i].shard]);
         }
     }
@@ -62,13 +63,21 @@ bool planner_export(struct planner *planner, struct slice keys)
     return export_keys(planner, keys, 0);
 }
 
+static uint8_t call_flags(const struct planner *planner)
+{
+    const struct eval *part = planner->part;
+    /* The source is exported first. */
+    if ((part->command->flags & CMD_MOVES) != 0 && planner->export_flags.size > 0)
+        return planner->export_flags.data[0];
+    return part->command->plan == PLAN_SORT && !access_reads_all(part) ? OPERATION_RESTRICTED : 0;
+}
+
 /* Runs the command @args on the owner of @target, with the imports in planner.data and those of the keys in
  * planner.items. If @export_at is not 0, the reply is the EXPORT of the key at that position. */
 static void call_with_fetched(struct planner *planner, struct location target,
                               const struct slice *args, uint32_t count, uint32_t export_at)
 {
     struct eval *part = planner->part;
-    const bool is_restricted = part->command->plan == PLAN_SORT && !access_reads_all(part);
     for (uint32_t round = 0; round < ROUNDS_MAX; round++) {
         if (!planner_export(planner, buf_slice(&planner->items))) return;
         /* This fails unless the shard owns the target, which it would otherwise ask to import. */
@@ -78,7 +87,7 @@ static void call_with_fetched(struct planner *planner, struct location target,
         planner_add_args(planner, args, count);
         planner_send(planner, target.shard,
                      (struct operation){.kind = OPERATION_CALL_WITH,
-                                        .flags = is_restricted ? OPERATION_RESTRICTED : 0,
+                                        .flags = call_flags(planner),
                                         .database = part->selected,
                                         .number = export_at,
                                         .data = buf_slice(&planner->data)});

@@ -41,6 +41,8 @@ struct planner {
     uint32_t pending[SHARDS_MAX]; /* Results that it has not taken. */
     uint64_t kept_size; /* Of those that it has taken for its reply, if it sends more calls. */
     struct buf key_list, args, data, items;
+    uint8_t result_flags;    /* Of the last result that planner_take() has returned. */
+    struct buf export_flags; /* A byte for each key that it has exported: OPERATION_PINNED or 0. */
     /* The parts of EXEC that were not awaited, and the replies to the first `settled_count` of them. */
     struct buf deferred, replies;
     uint64_t settled_count;

@@ -391,16 +391,20 @@ void planner_swapdb(struct planner *planner)
     /* The log then names both databases, also if one was empty. */
     flushes->stored |= (uint16_t)(1u << databases_stored(part->shard, names[0]) |
                                   1u << databases_stored(part->shard, names[1]));
+    struct reader flags = reader_of(buf_slice(&planner->export_flags));
     for (struct reader imports = reader_of(buf_slice(&planner->data)); imports.at != imports.end;) {
         const uint8_t database = names[reader_u8(&imports) == names[0]];
         const struct slice key = reader_sized(&imports);
         const struct slice exported = reader_sized(&imports);
         const uint64_t shard = coordinator_owner(&planner->coordinator, database, key);
         planner_add_args(planner, &exported, 1);
-        planner_send(
-            planner, shard,
-            (struct operation){.kind = OPERATION_RESTORE, .database = database, .data = key});
+        planner_send(planner, shard,
+                     (struct operation){.kind = OPERATION_RESTORE,
+                                        .flags = reader_u8(&flags),
+                                        .database = database,
+                                        .data = key});
         if (planner->pending[shard] > RESTORES_AT_ONCE && !planner_take(planner, shard, &reply))
             return;
     }
+    CHECK(!flags.bad && flags.at == flags.end);
 }

@@ -8,6 +8,7 @@
 #include "node/engine/keys_in_flight.h"
 #include "node/engine/locks/lock_queue.h"
 #include "node/engine/overdue.h"
+#include "node/engine/pins.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_filter.h"
@@ -101,6 +102,9 @@ static void reply_export(struct eval *part)
     const bool is_absolute = (expiry_ms & EXPIRY_WALL) != 0;
     int64_t left_ms = expiry_ms != 0 ? moment_left(part->shard->now, expiry_ms) : 0;
     if (expiry_ms != 0 && left_ms < 1) left_ms = 1; /* The key is alive at the job's time. */
+    /* A job on a snapshot moves no key. */
+    part->write_set->copies_lock = expiry_ms != 0 && part->shard->snapshot == NULL &&
+                                   pins_has_own(part, part->args[1]);
     resp_put_array(part->out, 3);
     resp_put_int(part->out, is_absolute);
     resp_put_int(part->out, is_absolute ? (int64_t)(expiry_ms & ~EXPIRY_WALL) : left_ms);
@@ -448,7 +452,10 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
     const struct commandstats_timer timer = commandstats_timer_start(run.job->core,
                                                                      run.job->session, is_measured);
     lock_queue_set_for_update(run.job->job, (operation->flags & OPERATION_READS) == 0);
+    write_set->copies_lock = (operation->flags & OPERATION_PINNED) != 0;
     execute(&run);
+    const bool is_pinned = write_set->copies_lock;
+    write_set->copies_lock = false;
     lock_queue_set_for_update(run.job->job, false);
     write_set->missing = NULL;
     job_exit_if_aborted(run.job->job);
@@ -464,6 +471,7 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
         .flags = (uint8_t)((run.part.wrote ? OPERATION_WROTE : 0) |
                            (write_set->growth.removes ? OPERATION_REMOVES : 0) |
                            (is_contended ? OPERATION_CONTENDED : 0) |
+                           (is_pinned ? OPERATION_PINNED : 0) |
                            (is_measured ? OPERATION_MEASURED : 0) | time_flags(run.job)),
         .failure = run.part.failure,
         .hits = run.part.hits,

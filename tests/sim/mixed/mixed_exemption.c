@@ -623,21 +623,32 @@ static bool is_downtime_blocked(const struct mixed_anomaly *anomaly)
     return blocked_ms > 0 && is_extended_by(anomaly, late_ms + blocked_ms);
 }
 
+static bool has_command(const struct mixed_op *op, const char *names)
+{
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (mixed_form_is(&op->parts[i], names)) return true;
+    }
+    return false;
+}
+
 static bool is_paused_lock(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
+    const struct mixed_event *events = (const struct mixed_event *)mixed->events.data;
+    uint64_t locks = 0;
     if (!is_extended_by(anomaly, sim_downtime_pause_ms(downtime_of(anomaly), anomaly->set_ms)))
         return false;
 
-    for (uint32_t i = 0; i < mixed_form_timer_count(mixed); i++) {
-        const struct mixed_timer *timer = mixed_form_timer(mixed, i);
-        if (timer->unit != 'o' || timer->op >= mixed_op_count(mixed)) continue;
-        const struct mixed_op *lock = mixed_op_at(mixed, timer->op);
-        if ((lock->keys & anomaly->keys) != 0 &&
-            lock->committed_ms < downtime_of(anomaly)->resumed_ms)
-            return true;
+    for (uint64_t at = 0; at < mixed_position(mixed); at++) {
+        const struct mixed_op *op = events[at].op;
+        if (events[at].kind != MIXED_WRITE || op->committed_ms >= downtime_of(anomaly)->resumed_ms)
+            continue;
+        /* A key may also be moved or copied onto a lock. */
+        if (has_command(op, "kv.lock kv.renew") ||
+            ((op->keys & locks) != 0 && has_command(op, "rename renamenx move copy swapdb")))
+            locks |= op->keys;
     }
-    return false;
+    return (locks & anomaly->keys) != 0;
 }
 
 static uint32_t shard_of_first_key(const struct mixed *mixed, const struct mixed_op *op)

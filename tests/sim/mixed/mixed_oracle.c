@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/engine/pins.h"
 #include "storage/base/check.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
@@ -31,7 +32,7 @@ struct oracle {
     uint64_t revisions[MIXED_KEYS];
     uint64_t changed[MIXED_KEYS]; /* The position after the last change of each key, */
     uint64_t written[MIXED_KEYS]; /* and after the last one that is not the expiry of a field. */
-    uint64_t locks;               /* The keys that KV.LOCK has written last. */
+    uint64_t locks;               /* The keys that are known to be locks. */
     uint64_t expired;             /* The keys whose fields have expired within the last write. */
     struct buf timed_writes;
     struct resp_reply reply;
@@ -457,6 +458,22 @@ static uint64_t commit(struct oracle *oracle, uint64_t keys, bool finds_keys)
     return changed;
 }
 
+/* @was_lock: the first key of @part, before it has @changed these keys. */
+static void note_locks(struct oracle *oracle, const struct mixed_part *part, bool was_lock,
+                       uint64_t changed)
+{
+    /* A longer value ends the lock. */
+    const bool keeps_lock =
+        was_lock && part->args.size <= LOCK_OWNER_SIZE_MAX &&
+        mixed_form_is(part, "kv.renew expire pexpire getex set setex psetex rename renamenx move");
+    if (!keeps_lock && !mixed_form_is(part, "kv.lock")) return;
+    EACH_KEY(key, changed)
+    {
+        const struct mixed_reference_key found = find(oracle, key);
+        if (found.revision != 0 && found.ttl_ms >= 0) oracle->locks |= UINT64_C(1) << key;
+    }
+}
+
 /* A reply that arrived must be the one of the execution that was committed. */
 static void check_reply(struct oracle *oracle, const struct mixed_event *event)
 {
@@ -548,12 +565,12 @@ static void replay_write(struct oracle *oracle, const struct mixed_event *event)
     note(oracle, op, reply);
     op->is_placed = true;
     oracle->expired = comparison.expired;
+    const bool was_lock = (oracle->locks & op->first_key) != 0;
     const uint64_t changed = commit(oracle, op->keys, !mixed_op_has_check(op, CHECK_FLUSH));
     check_time(oracle, event, changed);
     if (changed != 0 && is_limited(oracle, op) && !may_apply(oracle, CHECK_GRANT, op))
         fail(oracle, op, reply, "a user writes without permission");
-    if (op->part_count == 1 && strcmp(op->parts[0].command->name, "kv.lock") == 0)
-        oracle->locks |= changed;
+    if (op->part_count == 1) note_locks(oracle, op->parts, was_lock, changed);
     oracle->mixed->sim->counts.mixed_writes++;
 }
 

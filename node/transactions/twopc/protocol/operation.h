@@ -60,6 +60,8 @@ enum operation_flag {
     OPERATION_WROTE = 16,     /* Of a result. */
     OPERATION_REMOVES = 32,   /* Of a result and of PREPARE: as growth.removes. */
     OPERATION_DRAINS = 64,    /* Of PREPARE: as growth.drains_full. */
+    /* Of the result of EXPORT, and of the RESTORE or CALL_WITH that moves the key: it is a lock. Since 0.6. */
+    OPERATION_PINNED = 64,
     /* No write is expected to follow, so its reads may share their locks. Release 0.4 neither sets nor reads this. */
     OPERATION_READS = 128,
 };

@@ -1,13 +1,13 @@
-#include "node/engine/eviction/pins.h"
+#include "node/engine/pins.h"
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
+#include "node/engine/jobs/write_set.h"
+#include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 #include "storage/base/hash.h"
 
-#define PREFIX RESERVED_PREFIX "pin:"
-#define PREFIX_END RESERVED_PREFIX "pin;"
-#define PREFIX_SIZE (sizeof PREFIX - 1)
+#define PREFIX_SIZE (sizeof RESERVED_PIN - 1)
 #define WATERMARK_KEY RESERVED_PREFIX "unpinned"
 #define WATERMARK_SIZE 8u
 
@@ -18,7 +18,7 @@ struct pin {
 static struct slice name_of(const struct shard *shard, uint32_t database, struct slice key,
                             struct pin *pin)
 {
-    *pin = (struct pin){PREFIX};
+    *pin = (struct pin){RESERVED_PIN};
     pin->bytes[PREFIX_SIZE] = (uint8_t)database;
     put_u64(pin->bytes + PREFIX_SIZE + 1, hash64_seeded(key.data, key.size, shard->storage_id));
     return slice_of(pin->bytes, sizeof pin->bytes);
@@ -29,16 +29,9 @@ static bool is_needed(const struct eval *eval)
     return eval->shard->eviction.policies[eval->database] > BUDGET_NOEVICTION;
 }
 
-bool pins_is_pin(struct slice key)
-{
-    return slice_has_prefix(key, slice_of(PREFIX, PREFIX_SIZE));
-}
-
 uint64_t pins_count(const struct shard *shard)
 {
-    const struct keydir *keys = store_keys(shard->store);
-    return keydir_rank(keys, slice_of(PREFIX_END, PREFIX_SIZE)) -
-           keydir_rank(keys, slice_of(PREFIX, PREFIX_SIZE));
+    return keydir_reserved(store_keys(shard->store)).pin_count;
 }
 
 static bool has_room(const struct eval *eval)
@@ -58,36 +51,97 @@ bool pins_admit(struct eval *eval, struct slice key)
                             "policy noeviction");
 }
 
-static void pin_database(struct eval *eval, uint64_t expiry_ms)
+/* Pins always expire by log time, so that their expiries can be compared. */
+static uint64_t log_time_of(const struct eval *eval, uint64_t expiry_ms)
+{
+    int64_t log_ms = 0;
+    CHECK(expiry_ms != 0);
+    if ((expiry_ms & EXPIRY_WALL) == 0) return expiry_ms;
+    if (__builtin_sub_overflow((int64_t)(expiry_ms & ~EXPIRY_WALL), eval->shard->expiry.offset_ms,
+                               &log_ms))
+        return INT64_MAX;
+    return log_ms > 0 ? (uint64_t)log_ms : 1;
+}
+
+static void pin_database(struct eval *eval, uint64_t log_ms)
 {
     struct pin pin;
     const struct slice name = name_of(eval->shard, eval->database, slice_text(""), &pin);
     const struct item item = eval_peek(eval, name);
-    if (!item.exists || item.expiry_ms < expiry_ms)
-        eval_put(eval, name, slice_text(""), expiry_ms, &item);
+    if (item.expiry_ms < log_ms) eval_put(eval, name, slice_text(""), log_ms, &item);
+}
+
+/* @replaces_pin: the number of pins does not grow. */
+static void put(struct eval *eval, struct slice key, uint64_t expiry_ms, bool replaces_pin)
+{
+    struct pin pin;
+    const uint64_t log_ms = log_time_of(eval, expiry_ms);
+    const struct slice name = name_of(eval->shard, eval->database, key, &pin);
+    const struct item item = eval_peek(eval, name);
+    if (!item.exists && !replaces_pin && !has_room(eval)) {
+        pin_database(eval, log_ms);
+    } else if (item.expiry_ms != log_ms) {
+        eval_put(eval, name, slice_text(""), log_ms, &item);
+    }
 }
 
 void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms)
 {
+    put(eval, key, expiry_ms, false);
+}
+
+/* A pin changes only together with its key, so ordinary keys need not lock their absent pins. */
+static NOINLINE bool finds_pin(const struct eval *eval, struct slice key)
+{
     struct pin pin;
-    const struct slice name = name_of(eval->shard, eval->database, key, &pin);
-    const struct item item = eval_peek(eval, name);
-    if (item.exists || has_room(eval)) {
-        eval_put(eval, name, slice_text(""), expiry_ms, &item);
-    } else {
-        pin_database(eval, expiry_ms);
+    if (reserved_key(key)) return false;
+    const struct item item = view_find(eval->shard, RESERVED_SPACE,
+                                       name_of(eval->shard, eval->database, key, &pin), false);
+    /* The pin of a foreign key belongs to a migration, and not to the copy in a write set. */
+    return item.exists && !moment_passed(eval->gone, item.expiry_ms) &&
+           !ownership_is_foreign(eval->shard, eval->database, key);
+}
+
+bool pins_has_own(const struct eval *eval, struct slice key)
+{
+    return (pins_count(eval->shard) > 0 || eval->shard->batches.reserved_count > 0) &&
+           finds_pin(eval, key);
+}
+
+static COLD void receive_lock(struct eval *eval, struct slice key, uint64_t expiry_ms)
+{
+    if (reserved_key(key) || ownership_is_foreign(eval->shard, eval->database, key)) return;
+    /* After an outage, the leader waits for the transactions that have locked the token counter. */
+    (void)eval_peek(eval, pins_token_key());
+    pins_put(eval, key, expiry_ms);
+}
+
+NOINLINE void pins_follow(struct eval *eval, struct slice key, uint64_t expiry_ms, bool is_update)
+{
+    CHECK(expiry_ms != 0);
+    if (eval->write_set != NULL && eval->write_set->copies_lock) {
+        receive_lock(eval, key, expiry_ms);
+        return;
+    }
+    if (!pins_has_own(eval, key)) return;
+
+    if (is_update) {
+        put(eval, key, expiry_ms, true);
+    } else if ((expiry_ms & EXPIRY_WALL) == 0) { /* Undo restores a lock with an absolute time. */
+        pins_remove(eval, key);
     }
 }
 
-void pins_extend(struct eval *eval, struct slice key, const struct item *item, uint64_t expiry_ms)
+void pins_move(struct eval *eval, struct slice key, uint64_t expiry_ms, uint8_t database,
+               struct slice target)
 {
-    struct pin pin;
-    if (item->type != KEY_STRING || item->expiry_ms == 0 || (expiry_ms & EXPIRY_WALL) != 0) return;
+    const uint8_t own = eval->database;
+    if (expiry_ms == 0 || !pins_has_own(eval, key)) return;
 
-    /* The pin of a held lock changes only together with @key, so other keys need not lock their absent pins. */
-    const struct slice name = name_of(eval->shard, eval->database, key, &pin);
-    const uint64_t pin_ms = view_find(eval->shard, RESERVED_SPACE, name, false).expiry_ms;
-    if (item->expiry_ms <= pin_ms && pin_ms < expiry_ms) pins_put(eval, key, expiry_ms);
+    eval->database = database;
+    if (!ownership_is_foreign(eval->shard, database, target)) put(eval, target, expiry_ms, true);
+    eval->database = own;
+    pins_remove(eval, key);
 }
 
 void pins_remove(struct eval *eval, struct slice key)
@@ -109,7 +163,7 @@ uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct sli
 {
     struct pin pin;
     const struct keydir *keys = store_keys(shard->store);
-    if (keydir_find(keys, pins_token_key()) == NULL) return 0;
+    if (pins_count(shard) == 0) return 0;
     const struct keydir_entry *entry = keydir_find(keys, name_of(shard, database, key, &pin));
     if (entry == NULL) entry = keydir_find(keys, name_of(shard, database, slice_text(""), &pin));
     return view_item(entry).expiry_ms;

@@ -4,6 +4,9 @@
  *
  *   RESERVED_PREFIX "pin:", u8 stored database, u64 XXH3-64 of the lock's key, seeded with the storage id
  *
+ * eval_put() and eval_expire() keep the two expiries equal, whichever command changes the lock. A lock that is deleted
+ * or loses its TTL leaves its pin behind, until that expires or a new key of the same name is created with a TTL.
+ *
  * Locks are pinned in every database, because a policy may be set while they are held. If there is no room for a
  * pin, the pin of the empty key covers the whole database until that lock would expire.
  *
@@ -11,8 +14,8 @@
  * therefore protected up to a watermark, which is logged once a lock has been granted and all members run 0.3:
  *
  *   RESERVED_PREFIX "unpinned"   u64 the last log index that may hold a lock without a pin; 0: none */
-#ifndef KV_ENGINE_EVICTION_PINS_H
-#define KV_ENGINE_EVICTION_PINS_H
+#ifndef KV_ENGINE_PINS_H
+#define KV_ENGINE_PINS_H
 
 #include "node/engine/eval.h"
 
@@ -31,14 +34,18 @@ static inline struct slice pins_token_key(void)
 bool pins_admit(struct eval *eval, struct slice key);
 /* Creates or extends the pin of @key, or that of its database. */
 void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms);
-/* If @key, with @item, is a lock with a pin of its own, makes that pin last until the key's new expiry. */
-void pins_extend(struct eval *eval, struct slice key, const struct item *item, uint64_t expiry_ms);
+/* True if @key has a pin that has not expired. Takes no lock. */
+bool pins_has_own(const struct eval *eval, struct slice key);
+/* For eval.c, which has just given the string @key an expiry. @is_update: if it was a lock, it still is one. */
+void pins_follow(struct eval *eval, struct slice key, uint64_t expiry_ms, bool is_update);
+/* Call after the string @key, with @expiry_ms, has become @target in the stored @database. */
+void pins_move(struct eval *eval, struct slice key, uint64_t expiry_ms, uint8_t database,
+               struct slice target);
 void pins_remove(struct eval *eval, struct slice key);
 /* The same outside a command. */
 void pins_drop(struct shard *shard, uint32_t database, struct slice key);
 /* Returns the expiry of the applied pin of @key, else that of its database, else 0. */
 uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct slice key);
-bool pins_is_pin(struct slice key);
 uint64_t pins_count(const struct shard *shard); /* Applied pins. */
 /* True if the expiring string @key, with @item, may be a lock. Includes the effects in flight. */
 bool pins_has(const struct shard *shard, uint32_t database, struct slice key,
