@@ -72,7 +72,7 @@ static void pin_database(struct eval *eval, uint64_t log_ms)
 }
 
 /* @replaces_pin: the number of pins does not grow. */
-static void put(struct eval *eval, struct slice key, uint64_t expiry_ms, bool replaces_pin)
+static NOINLINE void put(struct eval *eval, struct slice key, uint64_t expiry_ms, bool replaces_pin)
 {
     struct pin pin;
     const uint64_t log_ms = log_time_of(eval, expiry_ms);
@@ -91,12 +91,13 @@ void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms)
 }
 
 /* A pin changes only together with its key, so ordinary keys need not lock their absent pins. */
-static NOINLINE bool finds_pin(const struct eval *eval, struct slice key)
+static NOINLINE FLATTEN bool finds_pin(const struct eval *eval, struct slice key)
 {
     struct pin pin;
     if (reserved_key(key)) return false;
+    const bool is_applied = eval->shard->batches.reserved_count == 0;
     const struct item item = view_find(eval->shard, RESERVED_SPACE,
-                                       name_of(eval->shard, eval->database, key, &pin), false);
+                                       name_of(eval->shard, eval->database, key, &pin), is_applied);
     /* The pin of a foreign key belongs to a migration, and not to the copy in a write set. */
     return item.exists && !moment_passed(eval->gone, item.expiry_ms) &&
            !ownership_is_foreign(eval->shard, eval->database, key);
@@ -116,7 +117,8 @@ static COLD void receive_lock(struct eval *eval, struct slice key, uint64_t expi
     pins_put(eval, key, expiry_ms);
 }
 
-NOINLINE void pins_follow(struct eval *eval, struct slice key, uint64_t expiry_ms, bool is_update)
+NOINLINE FLATTEN void pins_follow(struct eval *eval, struct slice key, uint64_t expiry_ms,
+                                  bool is_update)
 {
     CHECK(expiry_ms != 0);
     if (eval->write_set != NULL && eval->write_set->copies_lock) {
@@ -144,7 +146,7 @@ void pins_move(struct eval *eval, struct slice key, uint64_t expiry_ms, uint8_t 
     pins_remove(eval, key);
 }
 
-void pins_remove(struct eval *eval, struct slice key)
+NOINLINE void pins_remove(struct eval *eval, struct slice key)
 {
     struct pin pin;
     const struct slice name = name_of(eval->shard, eval->database, key, &pin);
