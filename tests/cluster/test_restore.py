@@ -19,6 +19,7 @@ import release_data
 import typed
 from archiving import Archive
 from harness import SMALL, Cluster, wait_until
+from test_downtime import HOUR_MS, Keys, clocks_of, start_with_lag
 from test_golden import FOLDER, unpack
 from test_import_verify import Proxy
 
@@ -179,6 +180,15 @@ class Restore(unittest.TestCase):
             cluster.start()
             for node in cluster.nodes:
                 self.assertEqual(wait_until("a read", lambda node=node: node.call("GET", "k"), 60), b"good")
+
+    def test_a_backup_with_a_lagging_wall_clock_keeps_its_ttls(self):
+        with Cluster(start=False, election_timeout=1000) as cluster:
+            keys = Keys(start_with_lag(cluster))
+            self.save(cluster)
+        with Cluster(1, start=False) as cluster:
+            self.restore(cluster.nodes[0])
+            clocks_of(cluster)[cluster.nodes[0]].set_ahead(2 * HOUR_MS / 1000)
+            keys.expect_growth(cluster.start().leader(), "long", 0, 0)
 
     def test_a_backup_does_not_claim_to_cover_the_time_after_its_snapshot(self):
         times_ms = []

@@ -6,8 +6,8 @@ import unittest
 
 import harness
 from harness import Cluster
-from sharding import PATIENT
-from test_downtime import DOWN_MS, HOUR_MS, Keys, expect_no_expired_reads, kill_all
+from sharding import PATIENT, ShardedCluster
+from test_downtime import DOWN_MS, HOUR_MS, Keys, expect_no_expired_reads, kill_all, start_with_lag
 from test_upgrade import build_release
 
 RELEASE_0_5 = os.path.join(harness.TOP, "build/release-0.5/bin")
@@ -52,6 +52,29 @@ class Mixed(unittest.TestCase):
         keys, nodes = self.restart_under_a_new_leader(old_count=2)
         keys.expect_growth(nodes[0], "long", DOWN_MS, HOUR_MS)
         self.assertIn("too many members run release 0.5", nodes[-1].log())
+
+    def test_a_rollback_while_the_wall_clock_lags_expires_nothing_early(self):
+        cluster = self.enterContext(Cluster(start=False, **PATIENT))
+        keys = Keys(start_with_lag(cluster))
+        kill_all(cluster)
+        for node in cluster.nodes:
+            node.bin = RELEASE_0_5
+        leader = cluster.start().leader()
+        for name in "long", "lock":
+            keys.expect_growth(leader, name, DOWN_MS, HOUR_MS // 10)
+
+    def test_a_lock_is_renamed_between_shards_of_both_releases(self):
+        cluster = self.enterContext(ShardedCluster(2, shards=1, start=False, **PATIENT))
+        cluster.nodes[0].bin = RELEASE_0_5
+        for node in cluster.start().nodes:
+            cluster.add_shard(node)
+        cluster.run("SPLIT", 0)
+        for node in cluster.nodes:
+            for source, target in ("c", "p"), ("p", "c"):
+                node.call("KV.LOCK", source, HOUR_MS, "me")
+                node.call("RENAME", source, target)
+                self.assertGreater(node.call("PTTL", target), HOUR_MS // 2)
+                self.assertEqual([node.call("KV.UNLOCK", key, "me") for key in (source, target)], [0, 1])
 
 
 if __name__ == "__main__":

@@ -363,6 +363,33 @@ TEST(eviction, the_prewrite_of_a_large_transaction_counts_toward_no_budget)
     end();
 }
 
+TEST(eviction, locks_that_a_large_write_renews_keep_their_pins)
+{
+    const uint32_t count = 50;
+    struct buf line = {0};
+    begin();
+    fixture.config.entry_effects_max = 64;
+    EXPECT_EQ(each("KV.LOCK", 'l', 0, count, "1000 me", ":"), count);
+    buf_text(&line, "MSETEX 50");
+    for (uint32_t i = 0; i < count; i++) {
+        char pair[32];
+        (void)snprintf(pair, sizeof pair, " l%06u me", i);
+        buf_text(&line, pair);
+    }
+    buf_append(&line, " XX EX 600", sizeof " XX EX 600");
+    const uint64_t index = store_last_index(shard()->store);
+    post(0, (const char *)line.data);
+    buf_close(&line);
+    EXPECT_BEGINS(answer(0), ":1");
+    EXPECT_LT(index + 1, store_last_index(shard()->store)); /* The pins do not fit one entry. */
+
+    DO("KV.BUDGET 0 MAXBYTES 1 POLICY allkeys-lru");
+    pass(2000);
+    EXPECT_EQ(pins_count(shard()), count);
+    EXPECT_EQ(present('l', count), count);
+    end();
+}
+
 TEST(eviction, locks_without_a_pin_survive_a_policy_that_is_set_later)
 {
     const uint32_t count = PINS_OPTIONAL_MAX + 500;
