@@ -700,7 +700,7 @@ MUTANTS = [
     (
         "lock: anybody can give it back",
         "node/commands/data/cmd_lock.c",
-        "    if (is_own) eval_delete(eval, eval->args[1], &item);\n    if (is_own) pins_remove(eval, eval->args[1]);\n"
+        "    if (is_own) eval_delete(eval, eval->args[1], &item);\n"
         "    resp_put_int(eval->out, is_own ? 1 : 0);\n",
         "    if (item.exists) eval_delete(eval, eval->args[1], &item);\n"
         "    resp_put_int(eval->out, item.exists ? 1 : 0);\n",

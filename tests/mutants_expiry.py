@@ -192,9 +192,9 @@ MUTANTS = [
         PINS,
     ),
     (
-        "lock pins: SET lets a lock outlast its pin",
+        "lock pins: SET ends a lock",
         "node/engine/eval.c",
-        "expiry_ms != 0 && built == NULL",
+        "before->exists && before->type == KEY_STRING",
         "false",
         PINS,
     ),

@@ -330,8 +330,7 @@ FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, u
     shard->value_stored_size += stored.size;
     shard->packed_count += is_packed;
     add(eval, effect, may_have_elements(before), built);
-    /* A second effect would copy a value that is laid out, and its size shows that it is no lock. */
-    if (expiry_ms != 0 && built == NULL)
+    if (expiry_ms != 0)
         pins_follow(eval, key, expiry_ms,
                     before->exists && before->type == KEY_STRING &&
                         value.size <= LOCK_OWNER_SIZE_MAX);
@@ -372,6 +371,7 @@ static bool put_large(struct eval *eval, struct slice key, struct slice value, u
     shard->value_stored_size += effect.value.size;
     add(eval, effect, may_have_elements(before), &built);
     buf_close(&built);
+    if (expiry_ms != 0) pins_follow(eval, key, expiry_ms, false);
     return true;
 }
 
@@ -400,6 +400,7 @@ NOINLINE void eval_delete(struct eval *eval, struct slice key, const struct item
                         .space = eval_space(eval, key),
                         .key = key},
         may_have_elements(before), NULL);
+    if (key_type_is_string(before->type) && pins_has_own(eval, key)) pins_remove(eval, key);
 }
 
 void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms, const struct item *before)
@@ -419,18 +420,19 @@ bool eval_flush(struct eval *eval, uint32_t databases)
     struct buf kept = {0};
     if (lock_blocks_flush(eval, databases)) return false;
     const bool has_reserved = (databases & 1u << space_database(RESERVED_SPACE)) != 0;
-    const uint64_t keys = has_reserved ? eval_reserved_count(eval) : 0;
+    const uint64_t keys = has_reserved ? eval_reserved_count(eval) : pins_count(eval->shard);
     /* In a transaction the first one may always; each looks at all keys that stay. */
     const uint64_t walk = FLUSH_WALK_KEYS + keys;
     if (!eval_may_walk(eval, walk < WORK_WALK_KEYS ? walk : WORK_WALK_KEYS)) return false;
     work_charge(&eval->shard->work, walk / WORK_EFFECTS_PER_COMMAND);
-    const bool ok = !has_reserved || eval_reserved_gather(eval, &kept);
+    const bool ok = !has_reserved || eval_reserved_gather(eval, databases, &kept);
     if (ok) {
         SPACES_EACH(space, SPACES_OF_KEYS) {
             if ((databases & 1u << space_database(space)) == 0) continue;
             add(eval, (struct effect){.kind = EFFECT_FLUSH, .space = space}, false, NULL);
         }
         eval_reserved_put_back(eval, buf_slice(&kept));
+        if (!has_reserved) pins_flush(eval, databases);
         blocking_signal_all(eval->shard); /* Groups of streams are gone. */
     }
     buf_close(&kept);

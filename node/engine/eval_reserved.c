@@ -1,6 +1,7 @@
 /* eval_reserved.c - see eval_reserved.h. */
 #include "node/engine/eval_reserved.h"
 
+#include "node/engine/pins.h"
 #include "node/engine/view.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -69,7 +70,7 @@ static bool refuse(struct eval *eval)
         eval, "TRYAGAIN too many internal writes are pending for a flush: nothing was changed");
 }
 
-bool eval_reserved_gather(struct eval *eval, struct buf *kept)
+bool eval_reserved_gather(struct eval *eval, uint32_t databases, struct buf *kept)
 {
     struct buf keys = {0};
     bool ok = eval_reserved_count(eval) < COMMAND_EFFECTS_MAX;
@@ -77,7 +78,8 @@ bool eval_reserved_gather(struct eval *eval, struct buf *kept)
     list_keys(eval, &keys);
     struct reader reader = reader_of(buf_slice(&keys));
     while (reader.at != reader.end && (ok || (eval->waits && eval_wants_more(eval)))) {
-        ok = gather(eval, reader_sized(&reader), kept) && ok;
+        const struct slice key = reader_sized(&reader);
+        if (!pins_is_in(key, databases)) ok = gather(eval, key, kept) && ok;
     }
     buf_close(&keys);
     if (!ok) return false;

@@ -15,8 +15,9 @@ struct item eval_reserved_find(struct eval *eval, struct slice key);
 bool eval_reserved_room(const struct eval *eval, bool is_new, uint64_t size);
 /* How many there are, with those on their way. */
 uint64_t eval_reserved_count(const struct eval *eval);
-/* Before a FLUSH: what is to be put again behind it. False: not now (eval.waits), or an error was replied. */
-bool eval_reserved_gather(struct eval *eval, struct buf *kept);
+/* Before a FLUSH of @databases: what is to be put again behind it, which excludes their pins.
+ * False: not now (eval.waits), or an error was replied. */
+bool eval_reserved_gather(struct eval *eval, uint32_t databases, struct buf *kept);
 void eval_reserved_put_back(struct eval *eval, struct slice kept); /* behind it */
 
 #endif

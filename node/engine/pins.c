@@ -129,7 +129,7 @@ NOINLINE FLATTEN void pins_follow(struct eval *eval, struct slice key, uint64_t 
 
     if (is_update) {
         put(eval, key, expiry_ms, true);
-    } else if ((expiry_ms & EXPIRY_WALL) == 0) { /* Undo restores a lock with an absolute time. */
+    } else {
         pins_remove(eval, key);
     }
 }
@@ -143,7 +143,6 @@ void pins_move(struct eval *eval, struct slice key, uint64_t expiry_ms, uint8_t 
     eval->database = database;
     if (!ownership_is_foreign(eval->shard, database, target)) put(eval, target, expiry_ms, true);
     eval->database = own;
-    pins_remove(eval, key);
 }
 
 NOINLINE void pins_remove(struct eval *eval, struct slice key)
@@ -152,6 +151,36 @@ NOINLINE void pins_remove(struct eval *eval, struct slice key)
     const struct slice name = name_of(eval->shard, eval->database, key, &pin);
     const struct item item = eval_peek(eval, name);
     if (item.exists) eval_delete(eval, name, &item);
+}
+
+bool pins_is_in(struct slice key, uint32_t databases)
+{
+    return key.size == sizeof(struct pin) && reserved_is_pin(key) &&
+           (databases >> key.data[PREFIX_SIZE] % SPACE_DATABASES & 1) != 0;
+}
+
+static void flush_pin(struct eval *eval, struct slice key, uint32_t databases)
+{
+    if (!pins_is_in(key, databases)) return;
+    const struct item item = eval_reserved_find(eval, key);
+    if (item.exists) eval_delete(eval, key, &item);
+}
+
+void pins_flush(struct eval *eval, uint32_t databases)
+{
+    struct buf in_flight = {0};
+    struct keydir_cursor cursor;
+    CHECK(eval->write_set == NULL); /* That flushes key by key. */
+
+    batches_keys(&eval->shard->batches, false, &in_flight);
+    for (struct reader reader = reader_of(buf_slice(&in_flight)); reader.at != reader.end;)
+        flush_pin(eval, reader_sized(&reader), databases);
+    buf_close(&in_flight);
+
+    const struct keydir_entry *entry = keydir_seek(store_keys(eval->shard->store),
+                                                   slice_of(RESERVED_PIN, PREFIX_SIZE), &cursor);
+    for (; entry != NULL && reserved_is_pin(keydir_entry_key(entry)); entry = keydir_next(&cursor))
+        flush_pin(eval, keydir_entry_key(entry), databases);
 }
 
 void pins_drop(struct shard *shard, uint32_t database, struct slice key)

@@ -4,8 +4,8 @@
  *
  *   RESERVED_PREFIX "pin:", u8 stored database, u64 XXH3-64 of the lock's key, seeded with the storage id
  *
- * eval_put() and eval_expire() keep the two expiries equal, whichever command changes the lock. A lock that is deleted
- * or loses its TTL leaves its pin behind, until that expires or a new key of the same name is created with a TTL.
+ * eval.c updates or deletes the pin, whichever command changes the lock. If the lock loses its TTL or gets another
+ * type, its pin runs out.
  *
  * Locks are pinned in every database, because a policy may be set while they are held. If there is no room for a
  * pin, the pin of the empty key covers the whole database until that lock would expire.
@@ -38,12 +38,16 @@ void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms);
 bool pins_has_own(const struct eval *eval, struct slice key);
 /* For eval.c, which has just given the string @key an expiry. @is_update: if it was a lock, it still is one. */
 void pins_follow(struct eval *eval, struct slice key, uint64_t expiry_ms, bool is_update);
-/* Call after the string @key, with @expiry_ms, has become @target in the stored @database. */
+/* Call before the string @key, with @expiry_ms, is deleted because it has become @target in the stored @database. */
 void pins_move(struct eval *eval, struct slice key, uint64_t expiry_ms, uint8_t database,
                struct slice target);
 void pins_remove(struct eval *eval, struct slice key);
 /* The same outside a command. */
 void pins_drop(struct shard *shard, uint32_t database, struct slice key);
+/* True if @key is a pin of one of the stored @databases, a bit for each. */
+bool pins_is_in(struct slice key, uint32_t databases);
+/* Deletes those pins. */
+void pins_flush(struct eval *eval, uint32_t databases);
 /* Returns the expiry of the applied pin of @key, else that of its database, else 0. */
 uint64_t pins_expiry_ms(const struct shard *shard, uint32_t database, struct slice key);
 uint64_t pins_count(const struct shard *shard); /* Applied pins. */

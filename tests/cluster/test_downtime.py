@@ -150,6 +150,16 @@ class Restart(unittest.TestCase):
             self.assertGreater(node.call("PTTL", "{p}job"), HOUR_MS // 2)
             self.assertEqual(node.call("KEYS", "*"), [b"{p}job"])
 
+    def test_deleted_locks_do_not_count_toward_the_limit(self):
+        with Cluster(1) as cluster:
+            node = cluster.nodes[0]
+            for first in range(0, 3000, 500):
+                node.call("EVAL", "for n = ARGV[1] + 1, ARGV[1] + 500 do "
+                          "redis.call('kv.lock', n, ARGV[2], 'me') redis.call('del', n) end", 0, first, 2 * HOUR_MS)
+            keys = Keys(node)
+            kill_all(cluster)
+            keys.expect_counted(cluster.start().leader())
+
     def test_option_pauses_all_ttls(self):
         with Cluster(1, ttl_downtime="pause") as cluster:
             keys = Keys(cluster.nodes[0])

@@ -74,6 +74,18 @@ class UndoAndClocks(Outage):
         with expected_failure("0 != 1"):
             self.assertEqual(client.call("EXISTS", "job"), 1)
 
+    def test_a_restored_lock_is_not_evicted(self):
+        cluster = self.start_three()
+        for words in ["KV.LOCK", "job", MINUTES_MS // 2, "me"], ["FLUSHALL"]:
+            cluster.leader().call(*words)
+        self.undo(cluster, "flush")
+        client = self.connect(cluster.leader())
+        self.assertEqual(client.call("EXISTS", "job", "old"), 2)
+        client.call("KV.BUDGET", 0, "MAXBYTES", 1, "POLICY", "volatile-ttl")
+        wait_until("the key with the longer TTL is evicted", lambda: not client.call("EXISTS", "old"), PATIENCE)
+        with expected_failure("0 != 1"):
+            self.assertEqual(client.call("EXISTS", "job"), 1)
+
     def correct_clock(self, cluster, client):
         self.clocks[cluster.nodes[1]].set_ahead(HOUR)
         wait_until("the wall clock is right", lambda: int(client.call("TIME")[0]) > time.time() + HOUR / 2, PATIENCE)
@@ -120,14 +132,6 @@ class LockWithoutTtl(Outage):
         client = self.restart(HOUR)
         with expected_failure("0 != 1"):
             self.assertEqual(client.call("EXISTS", "job"), 1)
-
-    def test_a_string_with_the_name_of_a_deleted_lock_expires(self):
-        client = self.start(self.cluster(start=False))
-        for words in ["KV.LOCK", "job", MINUTES_MS, "me"], ["DEL", "job"], ["SET", "job", 1], ["PEXPIRE", "job", MINUTES_MS]:
-            client.call(*words)
-        client = self.restart(HOUR)
-        with expected_failure("1 != 0"):
-            self.assertEqual(client.call("EXISTS", "job"), 0)
 
 
 class MistakenLocks(Outage):

@@ -46,6 +46,11 @@ static const struct change changes[] = {
      0,
      false},
     {{"RENAME {p}job c", "SET {p}job 1", RENEW}, "{p}job", 0, false},
+    {{"DEL {p}job", "SET {p}job 1", RENEW}, "{p}job", 0, false},
+    {{"EXPIRE {p}job 60", "EVAL \"redis.call('set', '{p}job', ('x'):rep(1025), 'ex', 20)\" 0"},
+     "{p}job",
+     0,
+     false},
     {{"EXPIRE {p}job 60", "DEL {p}job", "SET {p}job 1 EX 20"}, "{p}job", 0, false},
     {{"EXPIRE {p}job 60", "FLUSHALL", "SET {p}job 1 EX 20"}, "{p}job", 0, false},
 };
@@ -113,6 +118,44 @@ TEST(lock_pins, only_locks_outlive_an_outage)
 TEST(lock_pins, only_locks_are_not_evicted)
 {
     check_changes(evict_all);
+}
+
+static uint64_t count_pins(struct sim *sim, uint32_t shard_count)
+{
+    uint64_t count = 0;
+    sim_run_for(sim, 100);
+    for (uint32_t shard = 0; shard < shard_count; shard++)
+        count += pins_count(leader_of(sim, shard));
+    return count;
+}
+
+/* The lock in database 2 stays. Pipelining leaves the other one in flight. */
+TEST(lock_pins, end_with_their_locks)
+{
+    static const char *const lines[] = {"KV.UNLOCK job me",
+                                        "DEL c job p",
+                                        "DELEX job IFEQ me",
+                                        "GETDEL job",
+                                        "EXPIRE job 0",
+                                        "FLUSHDB",
+                                        "EVAL \"redis.call('flushdb')\" 0"};
+    for (uint32_t variant = 0; variant < 8; variant++) {
+        const uint32_t shard_count = variant < 4 ? 1 : SHARD_COUNT;
+        struct sim *sim = shard_count > 1 ? begin(97) : scenario_begin(1, 1, 97);
+        if (shard_count > 1) scenario_shard_run(sim, "SPLIT 1");
+        struct sim_session *client = scenario_connect(sim, 0);
+        EXPECT_TEXT(scenario_call(client, "SELECT 2"), OK_REPLY);
+        EXPECT_EQ(scenario_call(client, "KV.LOCK job 60000 me")[0], ':');
+        EXPECT_TEXT(scenario_call(client, variant % 2 == 0 ? "SELECT 0" : "SELECT 1"), OK_REPLY);
+        for (uint32_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+            sim_session_send(client, "KV.LOCK job 60000 me");
+            if (variant % 4 < 2) EXPECT_EQ(count_pins(sim, shard_count), 2);
+            sim_session_send(client, "%s", lines[i]);
+            for (uint32_t reply = 0; reply < 2; reply++) EXPECT_NE(receive(client)[0], '-');
+            if (count_pins(sim, shard_count) != 1) fail_msg("variant %u: %s", variant, lines[i]);
+        }
+        scenario_end(sim);
+    }
 }
 
 TEST(lock_pins, follow_a_lock_that_is_renamed_during_its_migration)

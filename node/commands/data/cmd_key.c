@@ -102,8 +102,8 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     eval->database = own;
     if (!is_put) task_abort(eval);
     if (target->from_event == EVENT_NONE) return;
-    eval_delete(eval, eval->args[1], from);
     pins_move(eval, eval->args[1], from->expiry_ms, target->database, target->key);
+    eval_delete(eval, eval->args[1], from);
 }
 
 static enum transfer transfer_json(struct eval *eval, uint64_t expiry_ms,

@@ -146,6 +146,5 @@ void cmd_kv_unlock(struct eval *eval)
     if (!owner_fits(eval, 2)) return;
     if (!find_owner(eval, eval->args[2], &item, &is_own)) return;
     if (is_own) eval_delete(eval, eval->args[1], &item);
-    if (is_own) pins_remove(eval, eval->args[1]);
     resp_put_int(eval->out, is_own ? 1 : 0);
 }

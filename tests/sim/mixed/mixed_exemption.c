@@ -623,14 +623,6 @@ static bool is_downtime_blocked(const struct mixed_anomaly *anomaly)
     return blocked_ms > 0 && is_extended_by(anomaly, late_ms + blocked_ms);
 }
 
-static bool has_command(const struct mixed_op *op, const char *names)
-{
-    for (uint32_t i = 0; i < op->part_count; i++) {
-        if (mixed_form_is(&op->parts[i], names)) return true;
-    }
-    return false;
-}
-
 static bool is_paused_lock(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
@@ -644,8 +636,8 @@ static bool is_paused_lock(const struct mixed_anomaly *anomaly)
         if (events[at].kind != MIXED_WRITE || op->committed_ms >= downtime_of(anomaly)->resumed_ms)
             continue;
         /* A key may also be moved or copied onto a lock. */
-        if (has_command(op, "kv.lock kv.renew") ||
-            ((op->keys & locks) != 0 && has_command(op, "rename renamenx move copy swapdb")))
+        if (has_form(op, "kv.lock kv.renew") ||
+            ((op->keys & locks) != 0 && has_form(op, "rename renamenx move copy swapdb")))
             locks |= op->keys;
     }
     return (locks & anomaly->keys) != 0;
