@@ -33,6 +33,7 @@ struct shard_history {
     uint64_t full_disk_ms;
     uint64_t migrating_ms;
     uint64_t owning_ms[MIXED_KEYS];
+    uint64_t owning_empty_ms[MIXED_DATABASES];
 };
 
 /* A period in which disks of these shards were reading. */
@@ -203,6 +204,8 @@ static void sample_owners(const struct mixed *mixed, uint64_t now_ms)
         for (uint32_t database = 0; database < MIXED_DATABASES; database++) {
             update_owned(mixed, group, database);
             sample_split(mixed, group, database);
+            if (ownership_has_key(&owner->owner.states[database].record, slice_text("")))
+                shard->owning_empty_ms[database] = now_ms;
         }
 
         for (uint64_t keys = monitor->owned[group]; keys != 0; keys &= keys - 1)
@@ -369,6 +372,24 @@ static uint32_t owners_of(const struct mixed_monitor *monitor, uint32_t key, uin
     return shards;
 }
 
+/* The empty name has a slot too, but no bit among the keys of a request. */
+static uint32_t owners_of_empty_key(const struct mixed *mixed, const struct mixed_part *part,
+                                    uint64_t since_ms)
+{
+    struct slice args[MIXED_ARGS_MAX];
+    bool is_named = false;
+    if (!mixed->sim->options.shards || !mixed_form_is(part, "mget del sunionstore blpop")) return 0;
+    const uint32_t count = mixed_form_args(part, args);
+    for (uint32_t i = 1; i < count; i++) is_named |= args[i].size == 0;
+    if (!is_named) return 0;
+
+    uint32_t shards = 0;
+    for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++)
+        shards |= (uint32_t)(mixed->monitor->shards[id].owning_empty_ms[part->database] >= since_ms)
+                  << id;
+    return shards != 0 ? shards : ALL_SHARDS;
+}
+
 /* Returns a bit for each shard that @op needs. */
 static uint32_t shards_of(const struct mixed *mixed, const struct mixed_op *op, uint64_t since_ms)
 {
@@ -384,6 +405,7 @@ static uint32_t shards_of(const struct mixed *mixed, const struct mixed_op *op, 
         if ((part->command->flags & CMD_SCANS) != 0 || part->check == CHECK_FLUSH ||
             mixed_form_is(part, "eval sort"))
             return ALL_SHARDS;
+        shards |= owners_of_empty_key(mixed, part, since_ms);
         /* A shard of the connection's database coordinates (docs/using/transactions.md). */
         if (part->database != op->database) keys |= mixed_form_database_keys(op->database);
     }

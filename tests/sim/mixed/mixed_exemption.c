@@ -232,23 +232,9 @@ static uint64_t awaited_keys(const struct mixed_op *op)
     return used_keys(op) | (drops_documents ? mixed_form_database_keys(op->database) : 0);
 }
 
-/* The empty name has a slot too, but no bit among the keys of a request. */
-static bool may_name_empty_key(const struct mixed_op *op)
-{
-    struct slice args[MIXED_ARGS_MAX];
-    for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
-        const uint32_t count = mixed_form_args(part, args);
-        for (uint32_t i = 1; i < count; i++) {
-            if (args[i].size == 0) return true;
-        }
-    }
-    return false;
-}
-
 static bool may_span_shards(const struct mixed *mixed, const struct mixed_op *op)
 {
-    return mixed->sim->options.shards &&
-           (__builtin_popcount(batch_shards(mixed, op)) > 1 || may_name_empty_key(op));
+    return mixed->sim->options.shards && __builtin_popcount(batch_shards(mixed, op)) > 1;
 }
 
 /* Returns when the wait began that has just ended without a reply. */
@@ -299,8 +285,17 @@ static bool has_rival_committed(const struct mixed_anomaly *anomaly, bool is_old
     return false;
 }
 
+/* A write takes its turn in the queue even if it then changes nothing. */
 static bool is_queue_moving(const struct mixed_anomaly *anomaly)
 {
+    const struct mixed *mixed = anomaly->mixed;
+    for (uint32_t id = 0; id < anomaly->op->pipeline_first; id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        if (other->answered_ms != MIXED_NEVER && is_rival(mixed, anomaly->op, other) &&
+            (exclusive_keys(other) & awaited_keys(anomaly->op)) != 0 &&
+            may_span_shards(mixed, other))
+            return true;
+    }
     return has_rival_committed(anomaly, true);
 }
 
