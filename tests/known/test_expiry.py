@@ -147,6 +147,15 @@ class MistakenLocks(Outage):
         with expected_failure("1 != 0"):
             self.assertEqual(client.call("EXISTS", "token"), 0)
 
+    def test_a_string_expires_after_many_locks_were_released(self):
+        client = self.start(self.cluster(start=False))
+        self.use_up_pins(client)
+        self.assertEqual(client.call("DEL", *range(2200)), 2200)
+        client.call("SET", "token", 1, "PX", MINUTES_MS // 2)
+        client = self.restart(HOUR)
+        with expected_failure("1 != 0"):
+            self.assertEqual(client.call("EXISTS", "token"), 0)
+
     def test_one_of_many_locks_that_pexpire_has_lengthened_is_extended(self):
         client = self.start(self.cluster(start=False))
         self.use_up_pins(client)
