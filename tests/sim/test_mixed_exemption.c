@@ -129,6 +129,20 @@ TEST(mixed_exemption, a_younger_command_does_not_move_the_queue)
     assert_true(IS_EXEMPT(DELAY, .op = waiter));
 }
 
+TEST(mixed_exemption, an_older_write_across_shards_moves_the_queue_without_a_commit)
+{
+    reset();
+    struct mixed_op *older = add("del k", KEY_A | KEY_B, SHARD_0 | SHARD_1);
+    (void)add("mget k", KEY_A | KEY_B, SHARD_0 | SHARD_1);
+    const struct mixed_op *waiter = add("del k", KEY_A, SHARD_0);
+    assert_true(IS_EXEMPT(DELAY, .op = waiter));
+
+    older->answered_ms = MIXED_NEVER;
+    assert_false(IS_EXEMPT(DELAY, .op = waiter));
+    older->answered_ms = NOW_MS - MIXED_WAIT_MS - 1;
+    assert_false(IS_EXEMPT(DELAY, .op = waiter));
+}
+
 TEST(mixed_exemption, a_pipelined_command_arrives_after_its_predecessor)
 {
     reset();
@@ -254,6 +268,18 @@ TEST(mixed_exemption, the_empty_key_may_be_in_another_shard)
     const struct slice error = slice_text("ERR KV.ONCE inside a transaction");
     op->wrapper = MIXED_MULTI;
     op->part_count = 2;
+    for (uint32_t name = 0; name < MIXED_NAMES; name++) mixed.generator.names[name][0] = 'k';
+    sim.shard_count = 2;
+    sim.shards[1].id = 1;
+    sim.shards[0].owner.migration.is_clean = sim.shards[1].owner.migration.is_clean = true;
+    struct ownership_record *record = &sim.shards[0].owner.states[1].record;
+    memset(record->slots, 0xff, sizeof record->slots);
+    mixed_cause_collect(&mixed, op);
+    assert_false(IS_EXEMPT(ERROR, .op = op, .part = once, .text = error));
+
+    record->slots[0] &= ~UINT64_C(1);
+    sim.shards[1].owner.states[1].record.slots[0] = 1;
+    mixed_cause_collect(&mixed, op);
     assert_true(IS_EXEMPT(ERROR, .op = op, .part = once, .text = error));
 }
 
