@@ -218,4 +218,25 @@ MUTANTS = [
         "if (false && reserved_in(",
         ["scenarios flush.a_change_of_a_reserved_key"],
     ),
+    (
+        "expiry: a scan goes by a clock step that is in flight",
+        "node/engine/run/shard_run.c",
+        "moment_of(log_ms, store_offset(shard->store, UINT64_MAX))",
+        "moment_of(log_ms, shard->expiry.offset_ms)",
+        ["scenarios expired_reads.a_clock_step"],
+    ),
+    (
+        "oracle: the empty key needs no shard",
+        "tests/sim/mixed/mixed_cause.c",
+        "args[i].size == 0;",
+        "false;",
+        ["test_mixed_exemption the_empty_key"],
+    ),
+    (
+        "oracle: only a commit moves a lock queue",
+        "tests/sim/mixed/mixed_exemption.c",
+        "id < anomaly->op->pipeline_first; id++",
+        "false; id++",
+        ["test_mixed_exemption an_older_write"],
+    ),
 ]

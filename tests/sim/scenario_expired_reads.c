@@ -211,3 +211,29 @@ TEST(expired_reads, a_local_range_does_not_wait_long_for_slow_disks)
         sim->nodes[i].disk.latency_min = sim->nodes[i].disk.latency_max = SIM_MS;
     scenario_end(sim);
 }
+
+/* The read waits for one write. PERSIST and the step of the clock are then in flight. */
+TEST(expired_reads, a_clock_step_in_flight_hides_no_renewed_key)
+{
+    struct sim *sim = scenario_begin(1, 1, 92);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    sim_session_send(writer, "SET k 1 PXAT %llu", (unsigned long long)sim_right_ms(sim) + 60000);
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    sim_run_for(sim, 2000);
+
+    sim->nodes[0].disk.latency_min = sim->nodes[0].disk.latency_max = 200 * SIM_MS;
+    sim_session_send(writer, "SET other 1");
+    sim_run_for(sim, 10);
+    sim_session_send(reader, "SCAN 0 MATCH k");
+    sim_run_for(sim, 10);
+    sim_session_send(writer, "PERSIST k");
+    sim_run_for(sim, 10);
+    sim->nodes[0].wall_offset_ms = 3600000;
+
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    EXPECT_TEXT(receive(writer), ":1\r\n");
+    EXPECT_TEXT(receive(reader), "*2\r\n" ONE(0) "*1\r\n" ONE(k));
+    sim->nodes[0].disk.latency_min = sim->nodes[0].disk.latency_max = SIM_MS;
+    scenario_end(sim);
+}

@@ -470,7 +470,8 @@ static void choose_applied_batch(const struct shard *shard, struct head *head)
 }
 
 /* A command that reads only applied keys is ordered before the writes in flight, so no key that one of them has found
- * alive may have expired for it. They were all executed after it arrived, and after the last applied entry. */
+ * alive may have expired for it. They were all executed after it arrived, and after the last applied entry. A step of
+ * the wall clock that is in flight comes after it too. */
 static void read_applied(struct eval *eval)
 {
     const struct shard *shard = eval->shard;
@@ -478,9 +479,9 @@ static void read_applied(struct eval *eval)
     const uint64_t stamp_ms = store_moment(shard->store).log_ms;
     const uint64_t log_ms = arrival_ms > stamp_ms ? arrival_ms : stamp_ms;
     eval->is_applied = true;
-    if (log_ms < eval->now.log_ms && (eval->command->flags & CMD_WRITE) == 0 &&
+    if (log_ms <= eval->now.log_ms && (eval->command->flags & CMD_WRITE) == 0 &&
         view_newest_batch(shard) > shard->batches.retired_number)
-        eval->gone = moment_of(log_ms, shard->expiry.offset_ms);
+        eval->gone = moment_of(log_ms, store_offset(shard->store, UINT64_MAX));
 }
 
 bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,
