@@ -163,7 +163,10 @@ static void flush_pin(struct eval *eval, struct slice key, uint32_t databases)
 {
     if (!pins_is_in(key, databases)) return;
     const struct item item = eval_reserved_find(eval, key);
+    const bool was_hit = eval->shard->jobs.is_hit;
     if (item.exists) eval_delete(eval, key, &item);
+    /* A job that holds the pin also holds a key of its database, so the flush restarts it. */
+    eval->shard->jobs.is_hit = was_hit;
 }
 
 void pins_flush(struct eval *eval, uint32_t databases)

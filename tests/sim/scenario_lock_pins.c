@@ -236,3 +236,24 @@ TEST(lock_pins, an_outage_does_not_overflow_the_longest_ttl)
     EXPECT_EQ(number(sim, "EXISTS job"), 1);
     scenario_end(sim);
 }
+
+TEST(lock_pins, a_flush_restarts_a_script_that_renews_a_lock)
+{
+    struct sim *sim = scenario_begin(1, 1, 98);
+    struct sim_session *script = scenario_connect(sim, 0);
+    struct sim_session *admin = scenario_connect(sim, 0);
+    sim->slice_time = 500;
+    sim->nodes[0].config.slice_units = 256;
+    EXPECT_TEXT(scenario_call(script, "SELECT 1"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(admin, "SELECT 1"), OK_REPLY);
+    EXPECT_EQ(scenario_call(script, "KV.LOCK job 20000 me")[0], ':');
+    sim_session_send(
+        script, "EVAL \"if redis.call('expire', 'job', 60) == 1 then while true do end end\" 0");
+    sim_run_for(sim, 100);
+
+    sim_session_send(admin, "FLUSHDB");
+    EXPECT_TEXT(sim_session_receive(admin, 200), OK_REPLY);
+    EXPECT_TEXT(receive(script), NIL);
+    EXPECT_EQ(count_pins(sim, 1), 0);
+    scenario_end(sim);
+}
