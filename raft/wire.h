@@ -34,11 +34,12 @@ enum wire_level {
         4, /* collections and databases (storage/format/space.h); frames from 91 on */
     WIRE_LEVEL_LARGE =
         5, /* large transactions (storage/prewrite.h), eviction; frames from 100 on */
-    WIRE_LEVEL_RULES = 6,  /* placement rules (node/resp/slot_rules.h) */
-    WIRE_LEVEL_JSON = 7,   /* JSON keys (storage/format/space.h), search indexes */
-    WIRE_LEVEL_CHUNKS = 8, /* chunked strings (storage/format/string_chunk.h) */
+    WIRE_LEVEL_RULES = 6,    /* placement rules (node/resp/slot_rules.h) */
+    WIRE_LEVEL_JSON = 7,     /* JSON keys (storage/format/space.h), search indexes */
+    WIRE_LEVEL_CHUNKS = 8,   /* chunked strings (storage/format/string_chunk.h) */
+    WIRE_LEVEL_FINALIZE = 9, /* release 0.6: one active version (node/engine/cluster_version.h) */
 };
-#define WIRE_LEVEL WIRE_LEVEL_CHUNKS /* our own */
+#define WIRE_LEVEL WIRE_LEVEL_FINALIZE /* our own */
 #define WIRE_LEVEL_SHIFT 3
 #define WIRE_LEVEL_MAX 31u
 
