@@ -15,6 +15,7 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/copy/conflict.h"
 #include "client/kvctl/ctl_data.h"
 #include "node/resp/slot_rules.h"
 #include "node/types/rdb_stream.h"
@@ -36,6 +37,7 @@ struct ctl_import {
     uint32_t prefix_count;
     bool prunes, is_dry_run, is_forced, is_confirmed; /* --prune, --dry-run, --force, --yes */
     struct target *target;                            /* NULL: it is not open. */
+    enum conflict_choice choice;
     uint64_t revision, time_ms; /* the copied state of a FlashKV source; otherwise 0 */
     uint64_t
         archive_end_ms; /* A stopped standby has all writes that were acknowledged before this time. */
