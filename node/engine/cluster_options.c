@@ -13,7 +13,7 @@
 #define VERSION_SIZE 8u
 #define SAME_NAME(text) .name = (text), .node_option = (text)
 
-enum { ROW_HNSW, ROW_CLIENT_SCOPE, ROW_EVENTS };
+enum { ROW_HNSW, ROW_CLIENT_SCOPE, ROW_EVENTS, ROW_LAYOUT };
 
 static const struct cluster_option table[] = {
     [ROW_HNSW] = {.name = "hnsw",
@@ -22,6 +22,10 @@ static const struct cluster_option table[] = {
                   .level = WIRE_LEVEL_CHUNKS},
     [ROW_CLIENT_SCOPE] = {.name = "client-scope", .choices = {"node", "cluster"}},
     [ROW_EVENTS] = {SAME_NAME("notify-keyspace-events")},
+    [ROW_LAYOUT] = {.name = "data-layout",
+                    .kind = CLUSTER_OPTION_SWITCH,
+                    .choices = {"fast", "compact"},
+                    .level = WIRE_LEVEL_FINALIZE},
     {.name = "maxmemory", .kind = CLUSTER_OPTION_MAXMEMORY, .level = WIRE_LEVEL_LARGE},
     {.name = "maxmemory-policy", .kind = CLUSTER_OPTION_POLICY, .level = WIRE_LEVEL_LARGE},
     {.name = "maxclients", .node_option = "max-connections", .unit = 1},
@@ -98,6 +102,18 @@ void cluster_options_get(const struct shard *shard, uint32_t database, uint32_t 
 bool cluster_options_is_hnsw_approximate(const struct shard *shard)
 {
     return find_applied(shard, ROW_HNSW) != NULL;
+}
+
+bool cluster_options_is_layout_compact(const struct shard *shard)
+{
+    return find_applied(shard, ROW_LAYOUT) != NULL;
+}
+
+void cluster_options_set_layout_compact(struct eval *eval)
+{
+    struct cluster_committed values = cluster_options_applied(eval->shard);
+    values.switches |= 1u << ROW_LAYOUT;
+    cluster_options_commit(eval, &values);
 }
 
 bool cluster_options_is_client_scope_cluster(const struct cluster_options *options)

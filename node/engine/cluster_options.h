@@ -1,7 +1,7 @@
 /* cluster_options.h - the parameters of CONFIG SET that apply to the whole cluster. One table lists them all.
  *
  * A *committed* option decides what the shards do with data, so it changes only through the log. maxmemory and its
- * policy are a budget (node/engine/memory/budget.h). hnsw has a global key while it differs from its default:
+ * policy are a budget (node/engine/memory/budget.h). A switch has a global key unless it has its default:
  *
  *   RESERVED_PREFIX "option:" name    the value as text
  *
@@ -19,7 +19,7 @@
 #include "node/engine/memory/budget.h"
 #include "storage/base/bytes.h"
 
-#define CLUSTER_OPTIONS_COUNT 12u
+#define CLUSTER_OPTIONS_COUNT 13u
 #define CLUSTER_OPTIONS_TEXT_SIZE 32u
 #define CLUSTER_OPTIONS_DEFAULT "default" /* Each node follows its own configuration. */
 
@@ -70,6 +70,9 @@ void cluster_options_get(const struct shard *shard, uint32_t database, uint32_t 
                          struct buf *out);
 
 bool cluster_options_is_hnsw_approximate(const struct shard *shard);
+/* The option data-layout (node/engine/memory/conversion.h). Finalizing an upgrade from below WIRE_LEVEL_CHUNKS sets it. */
+bool cluster_options_is_layout_compact(const struct shard *shard);
+void cluster_options_set_layout_compact(struct eval *eval);
 bool cluster_options_is_client_scope_cluster(const struct cluster_options *options);
 
 /* ---- committed options ---- */
