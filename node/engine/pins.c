@@ -11,17 +11,18 @@
 #define WATERMARK_KEY RESERVED_PREFIX "unpinned"
 #define WATERMARK_SIZE 8u
 
-struct pin {
-    uint8_t bytes[PREFIX_SIZE + 9];
-};
+struct slice pins_name(uint64_t storage_id, uint32_t database, struct slice key, struct pin *pin)
+{
+    *pin = (struct pin){RESERVED_PIN};
+    pin->bytes[PREFIX_SIZE] = (uint8_t)database;
+    put_u64(pin->bytes + PREFIX_SIZE + 1, hash64_seeded(key.data, key.size, storage_id));
+    return slice_of(pin->bytes, sizeof pin->bytes);
+}
 
 static struct slice name_of(const struct shard *shard, uint32_t database, struct slice key,
                             struct pin *pin)
 {
-    *pin = (struct pin){RESERVED_PIN};
-    pin->bytes[PREFIX_SIZE] = (uint8_t)database;
-    put_u64(pin->bytes + PREFIX_SIZE + 1, hash64_seeded(key.data, key.size, shard->storage_id));
-    return slice_of(pin->bytes, sizeof pin->bytes);
+    return pins_name(shard->storage_id, database, key, pin);
 }
 
 static bool is_needed(const struct eval *eval)

@@ -23,6 +23,7 @@
 #define PINS_OPTIONAL_MAX 2048u
 #define PINS_MAX 8192u
 #define LOCK_OWNER_SIZE_MAX 1024u
+#define LOCK_TTL_MS_MAX (365ull * 24 * 3600 * 1000)
 #define LOCK_TOKEN_KEY RESERVED_PREFIX "token" /* The fencing token counter. */
 
 static inline struct slice pins_token_key(void)
@@ -30,6 +31,12 @@ static inline struct slice pins_token_key(void)
     return slice_of(LOCK_TOKEN_KEY, sizeof LOCK_TOKEN_KEY - 1);
 }
 
+struct pin {
+    uint8_t bytes[sizeof RESERVED_PIN - 1 + 9];
+};
+
+/* Builds the name of the pin of @key, which is in the stored @database, in @pin. */
+struct slice pins_name(uint64_t storage_id, uint32_t database, struct slice key, struct pin *pin);
 /* Call before a lock is granted. Returns false after an error reply if the lock needs a pin and there is no room. */
 bool pins_admit(struct eval *eval, struct slice key);
 /* Creates or extends the pin of @key, or that of its database. */

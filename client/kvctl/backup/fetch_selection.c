@@ -55,6 +55,8 @@ static enum err read_page(struct fetch_node *node, struct fetch_selection *selec
         return err_say(ERR_CORRUPT, message, "%s: unexpected reply to KV.BACKUP NEXT",
                        fetch_node_name(node));
     selection->oldest_revision = ctl_field_number(reply, "oldest");
+    if (!fetch_node_hex_field(reply, "storage_id", &selection->storage_id))
+        selection->storage_id = 0;
     selection->stamp_ms = ctl_field_number(reply, "stamp");
     selection->clock_offset_ms = ctl_field(reply, "clock_offset")->integer;
     if (!is_empty && selection->visit != NULL) err = selection->visit(selection->context, effects);

@@ -16,6 +16,7 @@ struct fetch_selection {
     uint64_t oldest_revision; /* The node's log has all changes of the space's database after it. */
     uint64_t stamp_ms;        /* The log time at the revision. */
     int64_t clock_offset_ms;
+    uint64_t storage_id; /* 0: the node is older than release 0.6. */
 };
 
 /* Tries each node once, because they compact independently. Errors are those of fetch_node.h and of visit(), and:

@@ -12,14 +12,13 @@
 #include "node/engine/pins.h"
 #include "node/server/util/context.h"
 
-#define TTL_MS_MAX (365ull * 24 * 3600 * 1000)
 #define WAIT_MS_MAX (24ull * 3600 * 1000)
 
 static bool read_ttl(struct eval *eval, uint32_t at, uint64_t *expiry_ms)
 {
     int64_t ttl = 0;
     if (!eval_int(eval, at, &ttl)) return false;
-    if (ttl < 1 || (uint64_t)ttl > TTL_MS_MAX) {
+    if (ttl < 1 || (uint64_t)ttl > LOCK_TTL_MS_MAX) {
         return eval_error(eval, "ERR the TTL of a lock must be 1 to 31536000000 milliseconds");
     }
     *expiry_ms = eval_now(eval).log_ms + (uint64_t)ttl;

@@ -212,8 +212,9 @@ static void put_page(struct eval *eval, struct backup_selection *selection, bool
 {
     const struct store *store = eval->shard->store;
     const struct store_past *past = selection->past;
-    resp_put_map(eval->out, 6, eval->protocol);
+    resp_put_map(eval->out, 7, eval->protocol);
     put_hex(eval, "cluster_id", eval->core->identity->cluster_id);
+    put_hex(eval, "storage_id", eval->shard->storage_id);
     put_number(eval, "done", is_last);
     put_number(eval, "oldest", store_first_logged_revision(store, space_database(past->space)));
     put_number(eval, "stamp", past->keys.now.log_ms);
