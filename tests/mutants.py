@@ -89,8 +89,15 @@ MUTANTS = [
     (
         "version: the first use of a feature needs every member",
         "node/engine/cluster_version.c",
-        "assumed = higher_of(shard->level_supported, shard->level);",
-        "assumed = shard->level;",
+        "if (!peer_exists(peer) || !peer->is_known || peer->level >= level) continue;",
+        "if (peer_exists(peer) && !peer->is_known) return 0; if (!peer_exists(peer) || peer->level >= level) continue;",
+        ["test_cluster_version"],
+    ),
+    (
+        "version: an upgrade finalizes itself",
+        "node/engine/cluster_version.c",
+        "shard->config->is_redis_server && peers_others(shard->peers) == 0",
+        "peers_level(shard->peers, 0, 0) == WIRE_LEVEL",
         ["test_cluster_version"],
     ),
     (

@@ -67,7 +67,7 @@ MUTANTS = [
     (
         "sharing: the cluster version is not raised",
         "node/engine/locks/intents.c",
-        "cluster_version_has(shard, WIRE_LEVEL_CHUNKS)",
+        "cluster_version_use(shard, WIRE_LEVEL_CHUNKS)",
         "true",
         ["scenarios twopc_sharing.readers"],
     ),

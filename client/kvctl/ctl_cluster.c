@@ -8,7 +8,9 @@
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_upgrade.h"
 #include "client/kvctl/ctl_util.h"
+#include "raft/wire.h"
 #include "storage/base/bytes.h"
 
 #define LOOK_MS 20          /* between two looks whether the leadership has moved */
@@ -41,21 +43,14 @@ static void put_size(struct ctl_table *table, size_t column, uint64_t bytes)
     ctl_table_cell(table, column, CTL_PLAIN, "%s", ctl_size_text(bytes, text));
 }
 
-/* What all members understand, as the node at hand has it; 0: it does not say. */
-static uint64_t ask_level(struct ctl *ctl)
-{
-    const struct kv_reply *reply = NULL;
-    const enum kv_err err = ctl_query(ctl->kv, "KV.STATUS", NULL, &reply);
-    return err == KV_OK ? ctl_field_number(reply, "level") : 0;
-}
-
-static void put_status_json(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level,
-                            const struct json_t *shards)
+static void put_status_json(const struct ctl *ctl, const struct kv_cluster *cluster,
+                            const struct ctl_version *version, const struct json_t *shards)
 {
     ctl_json_begin();
     ctl_json_text("cluster", cluster->cluster);
     ctl_json_text("leader", cluster->leader);
-    if (level > 0) ctl_json_uint("level", level);
+    if (version->level > 0) ctl_json_uint("level", version->level);
+    if (version->supported > 0) ctl_version_put_json(version);
     ctl_json_list_begin("nodes");
     for (size_t i = 0; i < cluster->node_count; i++) {
         const struct kv_node *node = &cluster->nodes[i];
@@ -145,8 +140,8 @@ static void put_warnings(const struct ctl *ctl, const struct kv_cluster *cluster
     }
 }
 
-static void put_status_text(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level,
-                            bool has_shards)
+static void put_status_text(const struct ctl *ctl, const struct kv_cluster *cluster,
+                            const struct ctl_version *version, bool has_shards)
 {
     struct buf leads = {0};
     const struct kv_reply *overview = NULL;
@@ -164,8 +159,11 @@ static void put_status_text(const struct ctl *ctl, const struct kv_cluster *clus
     }
     (void)printf("cluster %s, leader %s", cluster->cluster,
                  cluster->leader[0] != 0 ? cluster->leader : "none");
-    if (level > 0) (void)printf(", level %" PRIu64, level);
-    (void)puts(has_shards ? " (leader, term and indexes of shard 0)" : "");
+    if (version->level > 0) (void)printf(", level %" PRIu64, version->level);
+    if (has_shards) (void)fputs(" (leader, term and indexes of shard 0)", stdout);
+    if (version->can_roll_back)
+        (void)printf(" (rollback to %s possible)", wire_level_release(version->active));
+    (void)fputc('\n', stdout);
     ctl_table_print(&table, ctl->colour);
     put_warnings(ctl, cluster);
 
@@ -229,12 +227,13 @@ enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
     const int64_t until_ms = ctl_now_ms() + ctl->timeout_ms;
     const enum kv_err err = kv_status(ctl->kv, &cluster);
     if (err != KV_OK) return ctl_failed(ctl, err);
-    const uint64_t level = ask_level(ctl);
+    struct ctl_version version;
+    (void)ctl_version_ask(ctl->kv, &version); /* After an error, the status omits it. */
     struct json_t *shards = ctl_shard_status(ctl, cluster.leader[0] != 0 ? until_ms : 0);
     if (ctl->json) {
-        put_status_json(ctl, &cluster, level, shards);
+        put_status_json(ctl, &cluster, &version, shards);
     } else {
-        put_status_text(ctl, &cluster, level, shards != NULL);
+        put_status_text(ctl, &cluster, &version, shards != NULL);
         if (shards != NULL) {
             (void)fputc('\n', stdout);
             ctl_shard_put(ctl, shards);

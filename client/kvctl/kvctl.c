@@ -16,6 +16,7 @@
 #include "client/kvctl/ctl_foreign.h"
 #include "client/kvctl/ctl_help.h"
 #include "client/kvctl/ctl_shard.h"
+#include "client/kvctl/ctl_upgrade.h"
 #include "node/server/config/version.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -110,6 +111,12 @@ static const struct ctl_command commands[] = {
     {"member", "address", "NAME PEER-ADDRESS [--yes] [--dry-run]",
      "change the peer address of a member", 2, 2, BIT(CTL_YES) | BIT(CTL_DRY_RUN),
      ctl_member_address, false},
+    {"upgrade", "status", "", "show the cluster version, and whether a rollback is possible", 0, 0,
+     0, ctl_upgrade_status, false},
+    {"upgrade", "finalize", "[--yes] [--dry-run] [--force]",
+     "enable the formats of the new release, after which no rollback is possible; asks first, "
+     "unless --yes; --force: even if a member is down, or an older kvctl is reading backup data",
+     0, 0, BIT(CTL_YES) | BIT(CTL_DRY_RUN) | BIT(CTL_FORCE), ctl_upgrade_finalize, false},
     {"user", "list", "", "list the users and their ACL rules", 0, 0, 0, ctl_user_list, false},
     {"user", "add", "NAME [RULE...] [--generate | --cert-only]",
      "create a user with ACL SETUSER rules, such as '~app:*' +@read +@write; prompts for the "

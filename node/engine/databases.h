@@ -5,12 +5,13 @@
 #ifndef KV_ENGINE_DATABASES_H
 #define KV_ENGINE_DATABASES_H
 
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
 
 #define DATABASES_RANGE_TEXT "ERR DB index is out of range"
 #define DATABASES_TOO_OLD_TEXT                                                                     \
     "ERR collections and databases other than 0 require that all members run a version that "      \
-    "supports them and have connected since upgrading: see kvctl status"
+    "supports them: " CLUSTER_VERSION_ADVICE
 
 /* Returns @name in decimal. */
 const char *databases_text(uint32_t name);

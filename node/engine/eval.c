@@ -177,7 +177,7 @@ uint64_t eval_expiry_at(struct eval *eval, uint64_t wall_ms)
 {
     const int64_t offset_ms = eval->shard->expiry.offset_ms;
     int64_t log_ms = 0;
-    if (cluster_version_has(eval->shard, WIRE_LEVEL_CLOCK)) return EXPIRY_WALL | wall_ms;
+    if (cluster_version_use(eval->shard, WIRE_LEVEL_CLOCK)) return EXPIRY_WALL | wall_ms;
     if (__builtin_sub_overflow((int64_t)wall_ms, offset_ms, &log_ms)) return INT64_MAX;
     return log_ms > 0 ? (uint64_t)log_ms : 1;
 }
@@ -441,7 +441,7 @@ bool eval_flush(struct eval *eval, uint32_t databases)
 
 bool eval_requires_level(struct eval *eval, uint8_t level, const char *error)
 {
-    if (cluster_version_has(eval->shard, level)) return true;
+    if (cluster_version_use(eval->shard, level)) return true;
     if (cluster_version_is_unknown(eval->shard, level))
         error = "TRYAGAIN a member that may still run an older release has not connected: start it "
                 "or remove it, see kvctl status";
@@ -451,9 +451,8 @@ bool eval_requires_level(struct eval *eval, uint8_t level, const char *error)
 bool eval_allows_json(struct eval *eval)
 {
     return eval_requires_level(eval, WIRE_LEVEL_JSON,
-                               "ERR JSON keys and search indexes require that all members run "
-                               "a version that supports them and have connected since "
-                               "upgrading: see kvctl status");
+                               "ERR JSON keys and search indexes require that all members run a "
+                               "version that supports them: " CLUSTER_VERSION_ADVICE);
 }
 
 bool eval_key_can_exist(struct slice key)

@@ -219,10 +219,10 @@ static uint64_t watermark(const struct shard *shard)
                                                                : UINT64_MAX;
 }
 
-/* Unlike cluster_version_has(), this does not log the version: older releases can store the watermark. */
+/* The use is not logged, because older releases can store the watermark. */
 static bool all_members_pin(const struct shard *shard)
 {
-    return peers_level(shard->peers, cluster_version_assumed(shard), 0) >= WIRE_LEVEL_LARGE;
+    return cluster_version_has(shard, WIRE_LEVEL_LARGE);
 }
 
 void pins_note_first_lock(struct eval *eval)

@@ -14,6 +14,7 @@
 #include "node/engine/batch/prepare.h"
 #include "node/engine/batch/work_budget.h"
 #include "node/engine/block_writer_state.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/distributed.h"
 #include "node/engine/eviction_state.h"
 #include "node/engine/expiry.h"
@@ -97,10 +98,7 @@ struct shard {
     struct expiry expiry;
     struct touches touches;
     struct eviction eviction;
-    uint8_t level;             /* The cluster version according to the log; may be too low. */
-    uint8_t level_wanted;      /* A cluster version to be logged; 0: none. */
-    uint8_t level_supported;   /* By all members (cluster_version.h). */
-    bool is_level_unlogged;    /* The log has another supported level. */
+    struct cluster_version version;
     struct replica_stats past; /* Counters of the replicas before the last restart of the store. */
 
     /* What the server log has last reported. */

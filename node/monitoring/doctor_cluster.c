@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/shard_view.h"
@@ -421,6 +422,21 @@ static void check_versions(struct core *core)
     buf_close(&others);
 }
 
+static void check_finalized(struct core *core)
+{
+    const struct shard *shard = core->shard;
+    /* A node that is catching up may not have the version yet. */
+    if (!cluster_version_can_roll_back(shard) ||
+        (!shard->was_ready && cluster_version_baseline(shard).source == BASELINE_ASSUMED))
+        return;
+    doctor_observe(core, DOCTOR_UNFINALIZED, FINDING_NOTE, "", 0,
+                   "When all nodes are upgraded and you no longer need a rollback, run `kvctl "
+                   "upgrade finalize`.",
+                   "The upgrade is not finalized: a rollback to release %s is possible, and newer "
+                   "formats are off.",
+                   wire_level_release(cluster_version_active(shard)));
+}
+
 /* A clock that differs from most others is reported as wrong. With two members, only one reports the skew. */
 static void check_clock(struct core *core)
 {
@@ -469,5 +485,6 @@ void doctor_check_cluster(struct core *core)
     check_addresses(core);
     if (!check_expected(core)) check_voters(core);
     check_versions(core);
+    check_finalized(core);
     check_clock(core);
 }

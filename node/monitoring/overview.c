@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/backup_status.h"
@@ -338,6 +339,16 @@ struct budget_usage overview_usage(const struct shard *shard, uint32_t name)
     return usage;
 }
 
+void overview_put_version(const struct core *core, struct json *json)
+{
+    const uint8_t active = cluster_version_active(core->shard);
+    const bool can_roll_back = cluster_version_can_roll_back(core->shard);
+    json_number(json, "active_version", active);
+    json_number(json, "supported_version", WIRE_LEVEL);
+    json_bool(json, "can_roll_back", can_roll_back);
+    json_text(json, "rollback_release", can_roll_back ? wire_level_release(active) : NULL);
+}
+
 void overview_put_databases(const struct shard *shard, struct json *json)
 {
     json_list(json, "databases");
@@ -378,6 +389,7 @@ void overview_put(struct core *core, const struct session *session, const struct
     overview_put_databases(core->shard, &json);
     overview_put_shards(core, &json);
     put_control(core, &json);
+    overview_put_version(core, &json);
     json_number(&json, "backup_age_ms", backup_status_age_ms(core));
     put_findings(core, &json);
     put_events(core->events, &json);

@@ -24,5 +24,7 @@ void overview_put_databases(const struct shard *shard, struct json *json);
 struct budget_usage overview_usage(const struct shard *shard, uint32_t name);
 /* Writes the fields "shards" and "migration" in a sharded cluster. */
 void overview_put_shards(const struct core *core, struct json *json);
+/* Adds the cluster version, and whether a rollback is possible. */
+void overview_put_version(const struct core *core, struct json *json);
 
 #endif

@@ -30,13 +30,22 @@ enum err peering_save(struct core *core)
 void peering_record_version(struct core *core)
 {
     struct identity *identity = core->identity;
-    if (identity->has_cluster_version_8 || cluster_version_logged(core->shard) < WIRE_LEVEL_CHUNKS)
-        return;
-    identity->has_cluster_version_8 = true;
+    const uint8_t level = cluster_version_logged(core->shard);
+    bool *flag = NULL;
+    if (identity->is_new_cluster) {
+        if (level >= WIRE_LEVEL_FINALIZE || cluster_version_is_new(core->shard)) return;
+        flag = &identity->is_new_cluster;
+    } else {
+        flag = level >= WIRE_LEVEL_FINALIZE ? &identity->has_cluster_version_9
+                                            : &identity->has_cluster_version_8;
+        if (*flag || level < WIRE_LEVEL_CHUNKS) return;
+    }
+
+    *flag = !*flag;
     const enum err err = identity_save(core->disk, identity);
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " IDENTITY_FILE ": %s", err_name(err));
-    identity->has_cluster_version_8 = err == OK;
+    if (err != OK) *flag = !*flag;
 }
 
 uint64_t peering_known(const struct core *core)

@@ -285,7 +285,7 @@ void readindex_tick(struct core *core)
 {
     struct shard *shard = core->shard;
     lease_tick(shard->replica, core->config->reads == CONFIG_READS_LEASE && is_leading(core) &&
-                                   cluster_version_has(shard, WIRE_LEVEL_LARGE));
+                                   cluster_version_use(shard, WIRE_LEVEL_LARGE));
 }
 
 uint64_t readindex_deadline(const struct core *core)

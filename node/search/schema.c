@@ -91,7 +91,7 @@ bool schema_require_version_2(const struct schema *schema, const char *feature, 
     return schema->version >= SCHEMA_VERSION_2 ||
            arguments_fail(error,
                           "'%s' is not supported by an index in the format of release 0.4: "
-                          "create the index again when all members run 0.5 or later",
+                          "create the index again after kvctl upgrade finalize",
                           feature);
 }
 

@@ -226,8 +226,8 @@ void collection_busy_convert(struct collection *collection)
     if (slot == NULL || (eval->command->flags & CMD_FREES) != 0) return;
     slot->change_count = 0;
     /* An older release would serve the elements in stored order. */
-    if (peers_level(shard->peers, cluster_version_assumed(shard), 0) < WIRE_LEVEL_RULES ||
-        !fits_command(collection) || !fits_memory(eval))
+    if (!cluster_version_has(shard, WIRE_LEVEL_RULES) || !fits_command(collection) ||
+        !fits_memory(eval))
         return;
     struct order_record order = {0};
     for (uint64_t i = 0; collection->type != KEY_ZSET && i < collection->metadata.count; i++)

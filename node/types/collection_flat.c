@@ -153,13 +153,10 @@ static bool should_flatten(const struct collection *collection)
     if (!collection->is_created && collection->edit_count < count / BULK_REMOVAL_SHARE &&
         !collection_flat_must_stay(collection))
         return false;
-    /* One option postpones everything that prevents a downgrade to 0.4. */
-    if (eval->shard->config->string_chunk_size == 0 &&
-        cluster_version_logged(eval->shard) < WIRE_LEVEL_CHUNKS)
-        return false;
+    if (!cluster_version_prefers_8(eval->shard)) return false;
     /* The first change should be able to convert it without a job. */
     return 2 * count < task_effects_max(eval) &&
-           cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS);
+           cluster_version_use(eval->shard, WIRE_LEVEL_CHUNKS);
 }
 
 NOINLINE void collection_flat_finish(struct collection *collection)

@@ -19,12 +19,12 @@ bool collection_is_long_name(const struct collection *collection, struct slice n
 bool collection_long_is_supported(const struct collection *collection, struct slice name)
 {
     struct eval *eval = collection->eval;
-    if (collection_has_long_names(collection) || cluster_version_has(eval->shard, WIRE_LEVEL_LARGE))
+    if (collection_has_long_names(collection) || cluster_version_use(eval->shard, WIRE_LEVEL_LARGE))
         return true;
     if (!collection_long_is_required(name)) return false;
     eval_errorf(eval,
                 "TOOBIG this field or member of %" PRIu64 " bytes requires that all nodes run "
-                "version 0.3 or newer, and have connected since upgrading",
+                "version 0.3 or newer: " CLUSTER_VERSION_ADVICE,
                 name.size);
     task_abort(eval);
 }

@@ -170,7 +170,7 @@ bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t 
     uint64_t inner = 0;
     uint64_t inner_end = 0;
     if (count <= eval->shard->config->range_tombstone_count || is_buffered(eval) ||
-        zset->is_fresh || !cluster_version_has(eval->shard, WIRE_LEVEL_LARGE))
+        zset->is_fresh || !cluster_version_use(eval->shard, WIRE_LEVEL_LARGE))
         return false;
     reserve_bounds(zset);
     const struct slice first = member_at(zset, rank, &inner);

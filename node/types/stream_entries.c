@@ -32,15 +32,15 @@ void stream_entries_change(const struct entries *stream, enum metadata_event eve
 
 bool stream_entries_may_extend(struct eval *eval)
 {
-    return cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS);
+    return cluster_version_use(eval->shard, WIRE_LEVEL_CHUNKS);
 }
 
 void stream_entries_require_extensions(struct eval *eval)
 {
-    if (!eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
-                             "ERR released stream entries (XNACK) and idempotent producers (IDMP) "
-                             "require that all members run release 0.5 or newer: finish the "
-                             "upgrade, see kvctl status"))
+    if (!eval_requires_level(
+            eval, WIRE_LEVEL_CHUNKS,
+            "ERR released stream entries (XNACK) and idempotent producers (IDMP) "
+            "require that all members run release 0.5 or newer: " CLUSTER_VERSION_ADVICE))
         task_abort(eval);
 }
 

@@ -446,12 +446,12 @@ static void prepare_plain(struct string_key *string, uint64_t size, bool prefers
     const uint64_t chunk_size = eval->shard->config->string_chunk_size;
     const bool wants_chunks = chunk_size != 0 && (size > eval_value_max(eval) ||
                                                   (prefers_chunks && size > 2 * chunk_size &&
+                                                   cluster_version_prefers_8(eval->shard) &&
                                                    has_room_to_convert(string, chunk_size)));
-    if (!wants_chunks || !cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS)) {
+    if (!wants_chunks || !cluster_version_use(eval->shard, WIRE_LEVEL_CHUNKS)) {
         if (size > string->size && size > eval_value_max(eval) && chunk_size != 0)
-            task_fail(eval,
-                      "TOOBIG a string can exceed max-value only when all members run release 0.5 "
-                      "or later and have connected since upgrading: see kvctl status");
+            task_fail(eval, "TOOBIG a string can exceed max-value only from cluster version 8 "
+                            "on: " CLUSTER_VERSION_ADVICE);
         if (size > string->size && !eval_value_fits(eval, size)) task_abort(eval);
         resize_plain(string, size);
         return;

@@ -4,20 +4,20 @@
 import os
 import random
 import struct
-import subprocess
 import time
 
 from known import PATIENCE, Case, ask, expected_failure, happens, harness
 
 from clockio import Clock
 from harness import wait_until
-from test_upgrade import TODAY, addresses, build_release, replace, start_other
+from test_upgrade import TODAY, build_release, replace
 
 OLD = os.path.join(harness.TOP, "build/release-0.4/bin")
 
 
 def setUpModule():
     build_release("release-0.4")
+    build_release("release-0.5")
 
 
 class Upgrade(Case):
@@ -25,30 +25,6 @@ class Upgrade(Case):
         self.nodes = self.cluster(start=False, **options)
         self.nodes.nodes[0].bin = OLD
         return self.nodes.start().nodes[0]
-
-
-class Rollback(Upgrade):
-    def rollback_error(self, node):
-        start_other(node, OLD)
-        wait_until("the node serves or exits", lambda: not node.alive() or node.call("DBSIZE") >= 0, PATIENCE)
-        return None if node.alive() else node.log_tail(2)
-
-    def test_a_rejected_command_keeps_the_way_back(self):
-        node, create = self.old_node(), "FT.CREATE notes SCHEMA text TEXT".split()
-        node.call(*create)
-        replace(node, TODAY)
-        self.assertIn("already exists", ask(self.connect(node), *create))
-        node.call("SET", "barrier", 1)
-        with expected_failure("newer"):
-            self.assertIsNone(self.rollback_error(node))
-
-    def test_a_command_of_the_old_release_keeps_the_way_back(self):
-        node = self.old_node()
-        replace(node, TODAY)
-        for offset in 100_000, 200_000:
-            node.call("SETBIT", "seen", offset, 1)
-        with expected_failure("newer"):
-            self.assertIsNone(self.rollback_error(node))
 
 
 class LengthenedLock(Upgrade):
@@ -68,8 +44,10 @@ class LengthenedLock(Upgrade):
 
 class StoppedMember(Case):
     def test_a_new_format_waits_for_a_member_that_was_rolled_back(self):
-        cluster = self.cluster(3)
-        cluster.wait_connected()
+        cluster = self.cluster(3, start=False)
+        for node in cluster.nodes:
+            node.bin = os.path.join(harness.TOP, "build/release-0.5/bin")
+        cluster.start().wait_connected()
         cluster.leader().call("SET", "key", 1)
         time.sleep(3)  # The leader records what the members support.
         for node in cluster.nodes:
@@ -86,19 +64,6 @@ class StoppedMember(Case):
 
 
 class OldKvctl(Upgrade):
-    def old_kvctl(self, *words):
-        return subprocess.run([f"{OLD}/kvctl", "--nodes", addresses(self.nodes.nodes), *words], capture_output=True, text=True,
-                              env=harness.clean_environment(), timeout=PATIENCE, check=False)
-
-    def test_backups_keep_working(self):
-        node = self.old_node()
-        replace(node, TODAY)
-        for offset in 100_000, 200_000:
-            node.call("SETBIT", "seen", offset, 1)
-        done = self.old_kvctl("backup", "save", self.directory() / "backup")
-        with expected_failure("corrupt|newer"):
-            self.assertEqual(done.returncode, 0, done.stderr)
-
     def test_a_repeated_drop_gets_the_error_that_it_ignores(self):
         node = self.old_node()
         self.assertIn("no such index", ask(self.connect(node), "FT.DROPINDEX", "gone").lower())

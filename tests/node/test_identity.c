@@ -226,7 +226,7 @@ TEST(identity, every_flipped_bit_is_damage_and_a_later_version_is_newer)
         EXPECT_EQ(identity_decode(slice_of(bytes.data, size), &identity), ERR_CORRUPT);
     }
     EXPECT_EQ(identity_decode(buf_slice(&bytes), &identity), OK);
-    put_u32(bytes.data + 8, 7);
+    put_u32(bytes.data + 8, 8);
     put_u64(bytes.data + bytes.size - 8, hash64(bytes.data, bytes.size - 8));
     EXPECT_EQ(identity_decode(buf_slice(&bytes), &identity), ERR_NEWER);
     sim_disk_put(&disk, "identity", buf_slice(&bytes));

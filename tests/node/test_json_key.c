@@ -316,9 +316,11 @@ TEST(json_key, no_document_is_written_until_all_members_support_it)
     EXPECT_BEGINS(ask("EVAL \"return redis.call('JSON.SET', 'k', '$', 1)\" 0"), TOO_OLD);
     EXPECT_TEXT(ask("DBSIZE"), ":0 ");
     EXPECT_LT(cluster_version_logged(node.core->shard), WIRE_LEVEL_JSON);
-    node.core->peers->self_level = WIRE_LEVEL_JSON;
+    node.core->peers->self_level = WIRE_LEVEL;
+    EXPECT_BEGINS(ask("JSON.SET k $ 1"), TOO_OLD);
+    EXPECT_TEXT(ask("KV.FINALIZE 9"), ":1 ");
     EXPECT_TEXT(ask("JSON.SET k $ 1"), "+OK ");
-    EXPECT_EQ(cluster_version_logged(node.core->shard), WIRE_LEVEL_JSON);
+    EXPECT_EQ(cluster_version_logged(node.core->shard), WIRE_LEVEL);
     fixture_close(&node);
 }
 
@@ -355,6 +357,6 @@ TEST(json_key, a_migration_takes_no_document_to_a_shard_with_an_older_member)
     EXPECT_EQ(import_send(&target, MIGRATION_BEGIN).status, MIGRATION_ACCEPTED);
     EXPECT_EQ(import(&target, MIGRATION_CHUNK, space_of_keys(0), slice_text("k")),
               MIGRATION_NO_REASON);
-    EXPECT_EQ(cluster_version_logged(import_shard(&target)), WIRE_LEVEL_JSON);
+    EXPECT_EQ(cluster_version_logged(import_shard(&target)), WIRE_LEVEL);
     import_close(&target);
 }

@@ -46,16 +46,16 @@ TEST(member, who_was_expected_joins_and_votes_by_itself)
 {
     open_one();
     expect_set(&trio, 0);
-    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 2",
+    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 9",
                   "-WAIT this node is not expected yet: run `kvctl member add b 127.0.0.1:7102`");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102 DRYRUN",
                   "b would be expected at 127.0.0.1:7102");
-    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 2", "-WAIT this node is not expected yet");
+    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 9", "-WAIT this node is not expected yet");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "two voters: if either stops");
     expect_answer(0, "KV.MEMBER LIST", "start it with --join");
     join_as_host(&trio, 0, 1);
     /* The other one of two that have the same name. */
-    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 78 2", "-WAIT b is a member with another data");
+    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 78 9", "-WAIT b is a member with another data");
     trio_run(&trio, 6000);
     EXPECT_EQ(count_voters(0), 2);
     EXPECT_EQ(count_voters(1), 2);
@@ -129,7 +129,7 @@ TEST(member, who_is_removed_lets_its_clients_go_and_ends)
     EXPECT_EQ(count_voters(0), 2);
     expect_answer(0, "KV.MEMBER REMOVE c", "-REFUSED not_found c was removed already");
     expect_answer(0, "KV.MEMBER ADD c 127.0.0.1:7103", "-REFUSED name_used c was removed on 20");
-    expect_answer(0, "KV.JOIN c 127.0.0.1:7103 77 2", "-WAIT c was removed on 20");
+    expect_answer(0, "KV.JOIN c 127.0.0.1:7103 77 9", "-WAIT c was removed on 20");
     struct disk *disk = &trio.members[2].disk.disk;
     EXPECT_EQ(removal_read(disk, text), ERR_NOT_FOUND);
     EXPECT_EQ(removal_run(disk, "c", text), OK);
@@ -157,6 +157,7 @@ TEST(member, a_learner_that_is_removed_hears_of_it)
 TEST(member, a_wish_is_logged_with_what_all_understand_whatever_comes_beside_it)
 {
     open_one();
+    core_at(&trio, 0)->identity->is_new_cluster = false;
     const char *answer = ask(0, "KV.MEMBER ADD b 127.0.0.1:7102\r\n"
                                 "SET k v PXAT 99999999999999\r\n");
     EXPECT_TRUE(strstr(answer, "+OK") != NULL);
@@ -167,12 +168,12 @@ TEST(member, a_wish_is_logged_with_what_all_understand_whatever_comes_beside_it)
 /* Both wait for the same entry to be applied, and are carried out in one turn then. */
 TEST(member, of_two_joiners_of_one_name_that_ask_at_once_one_is_let_in)
 {
-    static const char second[] = "KV.JOIN b 127.0.0.1:7102 78 2\r\n";
+    static const char second[] = "KV.JOIN b 127.0.0.1:7102 78 9\r\n";
     open_one();
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "ok");
     struct session *session = core_client_open(core_at(&trio, 0), &trio.members[1].client,
                                                CLIENT_MODE_STANDALONE, "127.0.0.1:2");
-    say(&trio, 0, "SET k v\r\nKV.JOIN b 127.0.0.1:7102 77 2\r\n");
+    say(&trio, 0, "SET k v\r\nKV.JOIN b 127.0.0.1:7102 77 9\r\n");
     core_client_bytes(core_at(&trio, 0), session, (const uint8_t *)second, strlen(second));
     trio_run(&trio, 300);
     EXPECT_TRUE(strncmp(heard(&trio, 1), "-WAIT b is a member with another data", 37) == 0);
@@ -199,7 +200,7 @@ TEST(member, a_lost_disk_is_replaced_under_the_same_name_and_address)
     expect_answer(0, "KV.MEMBER REPLACE c", "-REFUSED alive c is still running: stop it first");
     freeze(&trio, 2);
     trio_run(&trio, 500);
-    expect_answer(0, "KV.JOIN c 127.0.0.1:7103 77 2", "-WAIT c is a member with another data");
+    expect_answer(0, "KV.JOIN c 127.0.0.1:7103 77 9", "-WAIT c is a member with another data");
     expect_answer(0, "KV.MEMBER REPLACE c", "with an empty data directory");
     trio_run(&trio, 500);
     EXPECT_EQ(count_voters(0), 2);
@@ -246,6 +247,8 @@ TEST(member, who_was_lost_before_the_first_change_can_be_replaced)
     expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "-REFUSED too_old c has not yet reported");
     trio_run(&trio, 1000);
     expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "-REFUSED too_old c has not yet reported");
+    expect_answer(0, "KV.MEMBER REPLACE c", "kvctl upgrade finalize");
+    expect_answer(0, "KV.FINALIZE 9 FORCE", ":1");
     expect_answer(0, "KV.MEMBER REPLACE c", "ok");
     trio_run(&trio, 500);
     EXPECT_EQ(count_voters(0), 2);
@@ -272,7 +275,7 @@ TEST(member, a_repeated_replace_spares_a_node_that_is_starting)
     trio_run(&trio, 500);
     expect_answer(0, "KV.MEMBER REPLACE c", "ok");
     trio_run(&trio, 500);
-    EXPECT_TRUE(ask(0, "KV.JOIN c 127.0.0.1:7103 77 2\r\n")[0] != '-');
+    EXPECT_TRUE(ask(0, "KV.JOIN c 127.0.0.1:7103 77 9\r\n")[0] != '-');
     for (int i = 0; i < 2; i++) {
         expect_answer(0, "KV.MEMBER REPLACE c", "-REFUSED alive c has just joined");
         trio_run(&trio, 3000);
@@ -332,7 +335,7 @@ TEST(member, who_has_moved_is_replaced_where_it_was_last)
 TEST(member, who_comes_at_the_address_of_a_member_is_told)
 {
     open_one();
-    expect_answer(0, "KV.JOIN b 127.0.0.1:7101 77 2", "-WAIT 127.0.0.1:7101 is the address of a:");
+    expect_answer(0, "KV.JOIN b 127.0.0.1:7101 77 9", "-WAIT 127.0.0.1:7101 is the address of a:");
     trio_close(&trio);
 }
 

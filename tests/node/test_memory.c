@@ -52,11 +52,11 @@ TEST(memory, a_full_index_refuses_what_adds_keys_and_nothing_else)
     EXPECT_TEXT(say(&f, "SET", 1, "v"), OOM); /* As in Redis, although the key is there. */
     EXPECT_TEXT(fixture_say(&f, "GET new"), "$-1\r\n");
     EXPECT_TEXT(say(&f, "GET", 1, ""), "$5\r\nvalue\r\n");
-    EXPECT_TEXT(say(&f, "EXPIRE", 1, "100"), ":1\r\n");
-    EXPECT_TEXT(say(&f, "PERSIST", 1, ""), ":1\r\n");
     const char *info = fixture_say(&f, "INFO memory");
     EXPECT_TRUE(strstr(info, "\r\nindex_full:1\r\n") != NULL);
     EXPECT_TRUE(strstr(info, "\r\nindex_refusals:10\r\n") != NULL);
+    EXPECT_TEXT(say(&f, "EXPIRE", 1, "100"), ":1\r\n");
+    EXPECT_TEXT(say(&f, "PERSIST", 1, ""), ":1\r\n");
     EXPECT_TEXT(say(&f, "GETDEL", 2, ""), "$5\r\nvalue\r\n");
     fixture_close(&f);
 }

@@ -13,7 +13,7 @@ static uint64_t reserved(const struct fixture *f)
 {
     const struct keydir *keys = store_keys(core_store(f->core));
     const bool has_clock = keydir_find(keys, slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE)) != NULL;
-    return keydir_reserved(keys).count - has_clock;
+    return keydir_reserved(keys).count - has_clock - (cluster_version_logged(f->core->shard) > 0);
 }
 
 TEST(once, the_same_sequence_is_carried_out_once)

@@ -206,7 +206,7 @@ TEST(restore, who_was_to_join_the_old_cluster_is_not_expected_by_the_new_one)
     EXPECT_EQ(restore_all(), OK);
     switch_to(&target, "new");
     EXPECT_TRUE(strncmp(fixture_say(&f, "KV.MEMBER LIST"), "*1\r\n", 4) == 0);
-    EXPECT_TRUE(strncmp(fixture_say(&f, "KV.JOIN other 127.0.0.1:7199 5 2"),
+    EXPECT_TRUE(strncmp(fixture_say(&f, "KV.JOIN other 127.0.0.1:7199 5 9"),
                         "-WAIT this node is not", 15) == 0);
     EXPECT_TRUE(strstr(fixture_say(&f, "KV.MEMBER ADD other 127.0.0.1:7198"), "\r\nok\r\n") !=
                 NULL);

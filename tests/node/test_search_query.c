@@ -227,7 +227,7 @@ TEST(search_query, version_1_rejects_the_definitions_that_release_0_4_cannot_par
                                               "SCHEMA p GEO",
                                               "ON JSON SCHEMA $[?(@=~'x')] TAG"};
     for (size_t i = 0; i < COUNT_OF(definitions); i++)
-        EXPECT_HAS(parse_version_1(definitions[i], "*"), "all members run 0.5");
+        EXPECT_HAS(parse_version_1(definitions[i], "*"), "kvctl upgrade finalize");
 }
 
 /* ---- filters --------------------------------------------------------------------------------- */

@@ -13,7 +13,7 @@
 /* The commands that need a leader, and always use that of shard 0. */
 #define SHARD_0_COMMANDS                                                                           \
     "failover ft._list ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create ft.cursor "       \
-    "ft.dropindex function kv.backupdone kv.budget kv.check "                                      \
+    "ft.dropindex function kv.backupdone kv.budget kv.check kv.finalize "                          \
     "kv.databases kv.index kv.join kv.member kv.shard kv.transfer lolwut script"
 
 static const struct session session = {.database = 2};

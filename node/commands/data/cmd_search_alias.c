@@ -1,5 +1,6 @@
 /* cmd_search_alias.c - the commands that change the aliases of search indexes (node/search/search_alias.h). */
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
 #include "node/search/search_alias.h"
@@ -48,8 +49,8 @@ static void put_alias(struct eval *eval, struct slice key, bool is_new)
     const struct indexer_index *index = find_index(eval, eval->args[2]);
     if (index == NULL || !cmd_search_permits(eval, index->definition, USER_READ) ||
         !eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
-                             "ERR aliases require that all members run release 0.5 or later: see "
-                             "kvctl status"))
+                             "ERR aliases require that all members run release 0.5 or "
+                             "later: " CLUSTER_VERSION_ADVICE))
         return;
     const struct slice value = search_alias_value(eval->args[2], index->definition, room);
 

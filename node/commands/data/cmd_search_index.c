@@ -106,7 +106,16 @@ static bool may_hide_alias(struct eval *eval, struct slice name)
     return index == NULL || cmd_search_permits(eval, index->definition, USER_READ);
 }
 
-static void create(struct eval *eval, struct slice key, struct slice definition)
+static bool use_version(struct eval *eval, enum schema_version version)
+{
+    if (version == SCHEMA_VERSION_1) return eval_allows_json(eval);
+    return eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
+                               "ERR VERSION 2 requires that all members run release 0.5 or "
+                               "later: " CLUSTER_VERSION_ADVICE);
+}
+
+static void create(struct eval *eval, enum schema_version version, struct slice key,
+                   struct slice definition)
 {
     /* Earlier definitions are applied, but a flush may be in flight. */
     eval->is_applied = false;
@@ -116,7 +125,7 @@ static void create(struct eval *eval, struct slice key, struct slice definition)
         eval_errorf(eval, "TOOBIG a database has at most %u search indexes: drop one", INDEXES_MAX);
     } else if (!eval_reserved_room(eval, !item.exists, definition.size)) {
         eval_error(eval, SEARCH_NO_ROOM_TEXT);
-    } else {
+    } else if (use_version(eval, version)) {
         eval_put(eval, key, definition, 0, &item);
         eval_ok(eval);
     }
@@ -133,10 +142,7 @@ static bool choose_version(struct eval *eval, struct arguments *arguments,
     }
     *version = arguments_take(arguments, "1") ? SCHEMA_VERSION_1 : SCHEMA_VERSION_2;
     if (*version == SCHEMA_VERSION_1) return true;
-    if (!arguments_take(arguments, "2")) return eval_error(eval, "ERR VERSION needs 1 or 2");
-    return eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
-                               "ERR VERSION 2 requires that all members run release 0.5 or "
-                               "later: see kvctl status");
+    return arguments_take(arguments, "2") || eval_error(eval, "ERR VERSION needs 1 or 2");
 }
 
 void cmd_ft_create(struct eval *eval)
@@ -164,9 +170,8 @@ void cmd_ft_create(struct eval *eval)
                   definition);
     if (!parse(eval, &arena, buf_slice(definition), &schema, error)) {
         eval_error(eval, error);
-    } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ) &&
-               eval_allows_json(eval)) {
-        create(eval, schema_key(arena_buf(&arena), eval->selected, eval->args[1]),
+    } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ)) {
+        create(eval, version, schema_key(arena_buf(&arena), eval->selected, eval->args[1]),
                buf_slice(definition));
     }
     arena_close(&arena, &eval->shard->jobs.to_free);
@@ -217,7 +222,7 @@ static void alter(struct eval *eval, struct arena *arena, uint32_t first)
         eval_error(eval, SEARCH_NO_ROOM_TEXT);
     } else if (eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
                                    "ERR FT.ALTER requires that all members run release 0.5 or "
-                                   "later: see kvctl status")) {
+                                   "later: " CLUSTER_VERSION_ADVICE)) {
         eval_put(eval, buf_slice(key), buf_slice(definition), 0, &item);
         eval_ok(eval);
     }

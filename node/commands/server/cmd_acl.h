@@ -7,11 +7,11 @@
 
 #include <stdbool.h>
 
+#include "node/engine/cluster_version.h"
 #include "storage/base/bytes.h"
 
 #define ACL_TOO_OLD_TEXT                                                                           \
-    "ERR users require all members to run version 0.2 or newer, and to have connected since the "  \
-    "upgrade: see kvctl status"
+    "ERR users require all members to run version 0.2 or newer: " CLUSTER_VERSION_ADVICE
 
 struct eval;
 

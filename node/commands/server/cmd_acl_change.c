@@ -230,7 +230,7 @@ static bool cluster_supports_rules(struct eval *eval, const struct user *user)
     return !user_is_confined(user) ||
            eval_requires_level(eval, WIRE_LEVEL_LARGE,
                                "ERR database rules require that all members run a version that "
-                               "supports them: see kvctl status");
+                               "supports them: " CLUSTER_VERSION_ADVICE);
 }
 
 static void count_change(struct eval *eval)

@@ -6,6 +6,7 @@
 #include "node/commands/barrier.h"
 #include "node/commands/command.h"
 #include "node/engine/cluster_options.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/shard.h"
@@ -16,7 +17,8 @@
 #include "node/sharding/global/global_options.h"
 #include "node/transactions/multi/txn.h"
 
-#define TOO_OLD_TEXT "hnsw requires that all members run release 0.5 or later: see kvctl status"
+#define TOO_OLD_TEXT                                                                               \
+    "hnsw requires that all members run release 0.5 or later: " CLUSTER_VERSION_ADVICE
 #define START_TIMEOUT_MS 2000u
 #define STORE_TIMEOUT_MS 5000u
 

@@ -241,7 +241,7 @@ void cmd_kv_status(struct eval *eval)
     char key_id[MASTER_KEY_ID_SIZE];
     const struct keyring *keyring = eval->core->disk->keyring;
     status_of(eval->core, &status);
-    resp_put_map(eval->out, keyring != NULL ? 18 : 17, eval->protocol);
+    resp_put_map(eval->out, keyring != NULL ? 21 : 20, eval->protocol);
     eval_field(eval, "name", status.name);
     eval_field(eval, "id", status.id);
     eval_field(eval, "role", status.role);
@@ -267,6 +267,9 @@ void cmd_kv_status(struct eval *eval)
     }
     if (keyring != NULL)
         eval_field(eval, "encryption_key_id", master_key_id_text(keyring->master_id, key_id));
+    eval_field_int(eval, "active_version", status.active_version);
+    eval_field_int(eval, "supported_version", WIRE_LEVEL);
+    eval_field_int(eval, "can_roll_back", status.can_roll_back);
 }
 
 void cmd_kv_overview(struct eval *eval)

@@ -35,7 +35,6 @@ struct request {
     struct control_verdict_change change;
     bool is_admitted;    /* See admit(). */
     struct buf problems; /* Lines that follow the message. */
-    uint64_t leaving_id; /* The id of the member being removed, or 0. */
     char intent[NAME_SIZE_MAX + 32];
     char removed[DAY_SIZE];
 };
@@ -145,25 +144,19 @@ static void reply(struct request *request, enum member_check_answer answer)
 /* Returns whether the change may be written: this is no dry run, and all members support membership changes. */
 static bool may_write(struct request *request)
 {
-    return !request->is_dry_run &&
-           cluster_version_has_without(request->core->shard, WIRE_LEVEL_MEMBERS,
-                                       request->leaving_id);
+    struct shard *shard = request->core->shard;
+    if (request->is_dry_run || !cluster_version_use(shard, WIRE_LEVEL_MEMBERS)) return false;
+    cluster_version_keep_baseline(shard);
+    return true;
 }
 
 /* Rejects the change and returns true if a member may not support membership changes. A dry run always passes. */
 static bool reject_if_unsupported(struct request *request)
 {
-    const char *name = "a member";
     if (request->is_dry_run || may_write(request)) return false;
-    for (uint32_t i = 0; i < request->view.member_check.count; i++) {
-        const struct member_check_node *node = &request->view.member_check.nodes[i];
-        if (node->level < WIRE_LEVEL_MEMBERS && node->id != request->leaving_id) name = node->name;
-    }
     request->text.size = 0;
-    buf_printf(
-        &request->text,
-        "%s has not yet reported whether it supports membership changes: start it, or upgrade it",
-        name);
+    buf_text(&request->text,
+             "membership changes require cluster version 2: " CLUSTER_VERSION_ADVICE);
     (void)reject(request, member_check_code(MEMBER_CHECK_TOO_OLD));
     return true;
 }
@@ -455,7 +448,6 @@ static void remove_expected(struct request *request, struct slice name)
 static enum member_check_answer check_remove(struct request *request, uint64_t id)
 {
     const struct core *core = request->core;
-    request->leaving_id = id;
     request->view.member_check.level = peers_level(core->peers,
                                                    cluster_version_assumed(core->shard), id);
     note_intent(request, id);

@@ -202,7 +202,7 @@ static bool extend(struct build *build, bool is_reverse)
         const enum outcome outcome = gather(build);
         if (outcome != BUILT) return outcome == WAITS;
         if (!store_fits(shard->store, batches_open_size(&shard->batches) + build->values.size) ||
-            !cluster_version_has(shard, WIRE_LEVEL_LARGE))
+            !cluster_version_use(shard, WIRE_LEVEL_LARGE))
             return false;
         write_block(build);
     } while (build->budget > 0);

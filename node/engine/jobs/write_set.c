@@ -416,11 +416,11 @@ bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t
         write_set->error = MEMORY_OOM_TEXT; /* The buffer of the effects could not double. */
     } else if ((effect_count > config->entry_effects_max || size > COMMAND_SIZE_MAX) &&
                !write_set->may_be_large) {
-        write_set->may_be_large = cluster_version_has(shard, WIRE_LEVEL_LARGE);
+        write_set->may_be_large = cluster_version_use(shard, WIRE_LEVEL_LARGE);
         if (write_set->may_be_large) return true;
         write_set->error =
             "TOOBIG more than 32768 changes or 15 MiB at once require that all members run version "
-            "0.3 or newer, and have connected since upgrading: nothing was changed";
+            "0.3 or newer, so nothing was changed: " CLUSTER_VERSION_ADVICE;
     }
     return write_set->error == NULL;
 }

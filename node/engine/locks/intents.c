@@ -108,17 +108,16 @@ uint32_t intents_reader_count(struct shard *shard, uint32_t database, struct sli
     return lock.exists ? intent_reader_count(lock.value) : 0;
 }
 
-/* One option postpones everything that raises the cluster version to 8 by itself. */
 bool intents_may_share(const struct shard *shard)
 {
-    return shard->level_supported >= WIRE_LEVEL_CHUNKS && shard->config->string_chunk_size != 0;
+    return cluster_version_prefers_8(shard);
 }
 
 /* A leader of release 0.4 would delete the lock with the first of its intents. */
 bool intents_admit_reader(struct shard *shard, uint32_t database, struct slice key)
 {
     return intents_reader_count(shard, database, key) == 0 ||
-           cluster_version_has(shard, WIRE_LEVEL_CHUNKS);
+           cluster_version_use(shard, WIRE_LEVEL_CHUNKS);
 }
 
 static void replace(struct shard *shard, uint32_t database, struct effect effect,

@@ -8,6 +8,7 @@
 #ifndef KV_ENGINE_MEMORY_BUDGET_H
 #define KV_ENGINE_MEMORY_BUDGET_H
 
+#include "node/engine/cluster_version.h"
 #include "storage/base/bytes.h"
 #include "storage/format/space.h"
 
@@ -16,8 +17,8 @@
 #define BUDGET_SIZE_MAX ((uint64_t)INT64_MAX)
 
 #define BUDGET_TOO_OLD_TEXT                                                                        \
-    "budgets and eviction require that all members run a version that supports them: see kvctl "   \
-    "status"
+    "budgets and eviction require that all members run a version that supports "                   \
+    "them: " CLUSTER_VERSION_ADVICE
 #define BUDGET_SIZE_TEXT "argument must be a memory value"
 #define BUDGET_POLICY_TEXT                                                                         \
     "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "      \

@@ -209,7 +209,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (ready && !shard->was_ready && !shard->lost) {
         shard->was_ready = true;
         expiry_become_leader(shard, now_ms);
-        cluster_version_become_leader(shard);
+        cluster_version_tick(shard);
         intents_inherit_promises(shard);
         eviction_refresh(shard);
         downtime_become_leader(shard, term, now_ms, wall_ms);
@@ -418,6 +418,7 @@ static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
 static NOINLINE bool make_alone(struct shard *shard, uint32_t count)
 {
     if (count > 3) expiry_mark(shard, true); /* SET k v says nothing of an expiry. */
+    if (shard->version.is_unlogged) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose(shard, true, shard->core->now_ms);
     return batches_open_empty(&shard->batches);
 }
@@ -603,7 +604,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
         block_writer_turn(shard, now_ms);
     if (shard->ownership != NULL && shard_ready(shard)) ownership_split_turn(shard);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
-    if (shard->level_wanted != 0 || shard->is_level_unlogged) cluster_version_turn(shard);
+    if (shard->version.is_unlogged) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
     if (shard->transfer_wanted) transfer(shard, now_ms);
 }

@@ -138,6 +138,7 @@ struct metrics_node {
     struct replica_stats raft;
     struct latency log_writes;
     uint32_t refused_by, voters, members, members_in_reach, level, rebuilding_count;
+    uint32_t active_version, supported_version, can_roll_back;
     char refusal_text[400];
     /* Redis replication fields. All but redis_role and followers are set only for a replica. */
     const char *redis_role, *master_host, *master_link, *read_only;

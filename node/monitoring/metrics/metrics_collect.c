@@ -201,6 +201,9 @@ static void collect_node(struct metrics *metrics)
     node->voters = peers_voters(core->peers);
     node->watch_lag = feeds_lag(core);
     node->level = cluster_version_logged(shard);
+    node->active_version = cluster_version_active(shard);
+    node->supported_version = WIRE_LEVEL;
+    node->can_roll_back = cluster_version_can_roll_back(shard);
     node->leader = peers_name(core->peers, replica_leader(core->shard->replica));
     collect_replica(shard, node);
     collect_keys(shard, node);

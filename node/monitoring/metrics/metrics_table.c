@@ -597,9 +597,16 @@ static const struct metric raft[] = {
            .act =
                "If below `flashkv_members` for a minute, check `/status` for the missing member")},
     {GAUGE(.info = "raft_level", .metric = "level", NODE(level),
-           .help = "Cluster version. It rises when a newer feature that all members support is "
-                   "first used. Once it is 2 or higher, a node that does not support the current "
-                   "version is rejected.")},
+           .help = "The highest cluster version in use. Once it is 2 or higher, a node that does "
+                   "not support it is rejected.")},
+    {GAUGE(.info = "active_version", .metric = "active_version", NODE(active_version),
+           .help = "The highest cluster version whose features may be used.")},
+    {GAUGE(.info = "supported_version", .metric = "supported_version", NODE(supported_version),
+           .help = "The cluster version of this node's release.")},
+    {GAUGE(.info = "can_roll_back", .metric = "can_roll_back", NODE(can_roll_back),
+           .help =
+               "1 if an upgrade is not finalized, so that nodes can return to the earlier release.",
+           .act = "When you no longer need a rollback, run `kvctl upgrade finalize`")},
     {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, MODULE(skew, apart_ms),
            .help = "Clock skew between this host and the cluster.",
            .act = "Above 2 seconds, synchronize the clocks with NTP")},

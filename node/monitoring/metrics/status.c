@@ -80,6 +80,8 @@ void status_of(struct core *core, struct status *status)
         .peer = core->peers->self.peer_address,
         .cluster = core->config->cluster_token,
         .level = cluster_version_logged(core->shard),
+        .active_version = cluster_version_active(core->shard),
+        .can_roll_back = cluster_version_can_roll_back(core->shard),
     };
     (void)snprintf(status->id, sizeof status->id, "%016" PRIx64, core->identity->node_id);
     add_warnings(core, status);
@@ -114,6 +116,7 @@ static void status_json(const struct core *core, const struct status *status, st
         json_text(&json, NULL, status->warnings[i]);
     }
     json_end(&json);
+    overview_put_version(core, &json);
     outage_json(core, &json);
     overview_put_shards(core, &json);
     json_end(&json);

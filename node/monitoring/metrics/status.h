@@ -25,6 +25,8 @@ struct status {
     const char *peer;
     const char *cluster;
     uint8_t level; /* what all members understand, as the log says (raft/wire.h) */
+    uint8_t active_version;
+    bool can_roll_back;
     /* What an operator should put right, though the node serves. */
     char warnings[STATUS_WARNINGS_MAX][STATUS_WARNING_SIZE];
     uint32_t warning_count;

@@ -60,6 +60,8 @@ function showOverview() {
     setText(cell, (cell.dataset.total === "p99_us" ? micros : count)(total[cell.dataset.total]));
   }
   setText(byId("backup"), isKnown(overview.backup_age_ms) ? `${duration(overview.backup_age_ms)} ago` : "none");
+  setText(byId("rollback"), overview.can_roll_back ? `to ${overview.rollback_release}` : "no");
+  byId("rollback").title = `Cluster version ${overview.active_version} of ${overview.supported_version}`;
   byId("doctor").hidden = findings.length === 0;
   setList(byId("findings"), findings, keyOfFinding, () => copyOf("finding"), showFinding);
   showMembers(overview);

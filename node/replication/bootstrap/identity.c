@@ -9,7 +9,8 @@
 
 #define IDENTITY_MAGIC 0x79746E6564496B76u /* "vkIdenty" */
 #define PEERS_MAGIC 0x7372656570566Bu
-#define IDENTITY_VERSION 6u
+#define IDENTITY_VERSION 7u
+#define IDENTITY_VERSION_CHUNKS 6u
 #define IDENTITY_VERSION_SHARDED 5u
 #define IDENTITY_VERSION_FIRST 3u /* of a cluster that still has its first members */
 #define PEERS_VERSION 2u
@@ -25,6 +26,8 @@ enum flag {
     FLAG_CHANGED = 16,
     FLAG_SHARDED = 32,
     FLAG_CLUSTER_VERSION_8 = 64,
+    FLAG_CLUSTER_VERSION_9 = 128,
+    FLAG_NEW_CLUSTER = 256,
 };
 
 static uint32_t flags_of(uint32_t version)
@@ -32,7 +35,8 @@ static uint32_t flags_of(uint32_t version)
     if (version == 1) return FLAG_BEGUN;
     if (version == 2) return FLAG_BEGUN | FLAG_UNFINISHED;
     const uint32_t flags = FLAG_BEGUN | FLAG_UNFINISHED | FLAG_ACCEPTED | FLAG_OUTDATED;
-    if (version == IDENTITY_VERSION)
+    if (version == IDENTITY_VERSION) return 2 * FLAG_NEW_CLUSTER - 1;
+    if (version == IDENTITY_VERSION_CHUNKS)
         return flags | FLAG_CHANGED | FLAG_SHARDED | FLAG_CLUSTER_VERSION_8;
     if (version == IDENTITY_VERSION_SHARDED) return flags | FLAG_CHANGED | FLAG_SHARDED;
     return version == IDENTITY_VERSION_FIRST ? flags : flags | FLAG_CHANGED;
@@ -65,6 +69,8 @@ static enum err decode_body(struct slice body, uint32_t version, struct identity
     identity->has_changed = (flags & FLAG_CHANGED) != 0;
     identity->is_sharded = (flags & FLAG_SHARDED) != 0;
     identity->has_cluster_version_8 = (flags & FLAG_CLUSTER_VERSION_8) != 0;
+    identity->has_cluster_version_9 = (flags & FLAG_CLUSTER_VERSION_9) != 0;
+    identity->is_new_cluster = (flags & FLAG_NEW_CLUSTER) != 0;
     identity->member_count = reader_u32(&reader);
     if (flags > flags_of(version)) return ERR_CORRUPT;
     identity->storage_id = version == 1 ? identity->cluster_id : reader_u64(&reader);
@@ -99,6 +105,8 @@ static void encode(const struct identity *identity, struct buf *out)
     if (identity->has_changed) flags |= FLAG_CHANGED;
     if (identity->is_sharded) flags |= FLAG_SHARDED;
     if (identity->has_cluster_version_8) flags |= FLAG_CLUSTER_VERSION_8;
+    if (identity->has_cluster_version_9) flags |= FLAG_CLUSTER_VERSION_9;
+    if (identity->is_new_cluster) flags |= FLAG_NEW_CLUSTER;
     uint32_t version = IDENTITY_VERSION_FIRST;
     while (flags > flags_of(version)) version++;
     sealed_begin(out, IDENTITY_MAGIC, version);
@@ -200,6 +208,7 @@ static enum err make(const struct config *config, struct disk *disk, uint64_t ra
     }
     err = identity_make(config, 0, random, identity, message);
     identity->is_new = err == OK;
+    identity->is_new_cluster = err == OK;
     return err;
 }
 

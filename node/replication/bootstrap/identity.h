@@ -1,6 +1,6 @@
 /* identity.h - who this data directory belongs to: DIR/identity, and DIR/peers for what the others said.
  *
- *   identity   0 u64 magic        8 u32 format version (3 to 6)    12 u32 size of all
+ *   identity   0 u64 magic        8 u32 format version (3 to 7)    12 u32 size of all
  *             16 u64 cluster id  24 u64 node id         32 u64 directory id  40 u64 incarnation
  *             48 u32 flags       52 u32 count of first members       56 u64 storage id (version 1: none)
  *             each member {u64 id, sized name, sized address}, then our sized name,
@@ -19,7 +19,8 @@
  * Version 4 differs by a flag: the members are not the first ones any more, or this node was none of them. A program
  * that takes the first members for all there are does not open it. Version 5 has a flag for a sharded cluster, so
  * that a release without shards does not open it either. Version 6 has one for cluster version 8, because release 0.4
- * would open files with flat collections, and report those as corrupt.
+ * would open files with flat collections, and report those as corrupt. Version 7 has one for cluster version 9, and
+ * one for a cluster that began with it.
  *
  * The cluster id is what nodes tell each other; the storage id is what the files of the log carry. They are the same
  * but in a cluster that was restored from a backup or rescued: its cluster id is new, so that nodes of the
@@ -60,7 +61,9 @@ struct identity {
     uint32_t member_count; /* 0: this node came later */
     bool has_changed;      /* the file `members` says who they are */
     bool is_sharded;
-    bool has_cluster_version_8;
+    bool has_cluster_version_8, has_cluster_version_9;
+    /* Created as a first member. Cleared if the cluster turns out to be from an older release. */
+    bool is_new_cluster;
     bool is_new;   /* made by this start */
     bool is_begun; /* the shard's folder held a log: without one this node has lost its promises */
     /* A peer remembers more of this node than this directory does: it elects nobody */

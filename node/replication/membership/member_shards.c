@@ -103,6 +103,9 @@ bool member_shards_admit(struct eval *eval, const struct member_reconcile_view *
     if (level < WIRE_LEVEL_CHUNKS && cluster_version_logged(eval->shard) >= WIRE_LEVEL_CHUNKS)
         return eval_error(
             eval, "REFUSED too_old this version does not support chunked strings: upgrade it");
+    if (level < WIRE_LEVEL && !cluster_version_can_roll_back(eval->shard))
+        return eval_error(
+            eval, "REFUSED too_old the cluster version is newer than this release: upgrade it");
     if (bus_self(eval->core).shard == 0) return true;
     /* A replica's directory id is also its Raft id. */
     bool is_known = !view->member_check.is_changing &&

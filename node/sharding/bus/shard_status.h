@@ -10,6 +10,8 @@ struct shard_status {
     uint64_t nodes[SHARD_NODES_MAX];
     uint64_t leaders[SHARDS_MAX];
     uint32_t up[SHARDS_MAX]; /* A bit for each index of nodes. */
+    /* struct cluster_baseline of shard 0, without padding. */
+    uint32_t baseline_level, baseline_source;
 };
 
 /* Returns the node that leads @shard, or 0 if none is known. */

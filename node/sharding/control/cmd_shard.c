@@ -231,7 +231,10 @@ bool cmd_shard_supports(struct eval *eval, uint8_t level, const char *feature)
                 : "REFUSED too_old %s has not yet reported whether it supports %s: start it",
             peer->identity.name, feature);
     }
-    return true;
+    return cluster_version_has(shard, level) ||
+           eval_errorf(eval,
+                       "REFUSED too_old %s require cluster version %u: " CLUSTER_VERSION_ADVICE,
+                       feature, level);
 }
 
 static bool plan_add(struct request *request, struct placement *placement)
@@ -506,7 +509,7 @@ static bool submit(struct request *request)
         release_choices(request->eval, map);
     if (request->steps.size == 0) return true;
     /* Logs the cluster version, which plan() has checked. Older releases are then rejected as peers. */
-    (void)cluster_version_has(request->eval->shard,
+    (void)cluster_version_use(request->eval->shard,
                               request->operation.has_rules ? WIRE_LEVEL_RULES : WIRE_LEVEL_LARGE);
     request->operation.id = map->operation.id + 1;
     map->operation = request->operation;

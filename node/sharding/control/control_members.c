@@ -62,7 +62,7 @@ static void reconcile_all(struct core *core, const struct shard_map *map,
     struct shard *shard = core->shard;
     struct member_reconcile_view view;
     member_reconcile_collect(core, &view);
-    if (view.member_check.is_changing || !cluster_version_has(shard, WIRE_LEVEL_LARGE)) return;
+    if (view.member_check.is_changing || !cluster_version_use(shard, WIRE_LEVEL_LARGE)) return;
     for (uint32_t i = 0; i < entry->replica_count && !control_is_writing(shard); i++) {
         const struct shard_node *node = shard_map_node(map, entry->replicas[i]);
         if (node != NULL && entry->members[i].id != 0)

@@ -1,4 +1,5 @@
 /* control_status.c - exchanges the reports of gossip.h, and derives the leader and live replicas of each shard. */
+#include "node/engine/cluster_version.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/monitoring/shard_view.h"
 #include "node/replication/membership/follow.h"
@@ -110,6 +111,9 @@ void control_status_install(struct core *core, struct slice bytes)
     CHECK(bytes.size == sizeof *sharding->status);
     if (sharding->status == NULL) sharding->status = mem_alloc(bytes.size);
     memcpy(sharding->status, bytes.data, bytes.size);
+    if (core->shard->id != 0)
+        core->shard->version.root = (struct cluster_baseline){
+            (uint8_t)sharding->status->baseline_level, (uint8_t)sharding->status->baseline_source};
 }
 
 /* The map that a node saved before it stopped may list a shard that has been declared lost since. It is therefore
@@ -151,7 +155,9 @@ static void publish_controller(struct core *core, const struct control_root *roo
 static void summarize(struct core *core, struct control_root *root)
 {
     const struct sharding *sharding = core->sharding;
-    struct shard_status status = {0};
+    const struct cluster_baseline baseline = core->shard->version.root;
+    struct shard_status status = {.baseline_level = baseline.level,
+                                  .baseline_source = baseline.source};
     for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) status.nodes[i] = root->nodes[i].id;
     summarize_shard(root, sharding->map, 0, &status);
     const struct gossip_node *leader = control_status_of(core, status.leaders[0]);
@@ -182,6 +188,14 @@ static void refresh_own_report(const struct core *core, struct control_root *roo
         if (root->nodes[i].is_up) report->reached[report->reached_count++] = root->nodes[i].id;
 }
 
+static bool has_new_baseline(const struct core *core)
+{
+    const struct shard_status *status = core->sharding->status;
+    const struct cluster_baseline baseline = core->shard->version.root;
+    return status != NULL &&
+           (status->baseline_level != baseline.level || status->baseline_source != baseline.source);
+}
+
 uint64_t control_status_turn(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
@@ -209,6 +223,7 @@ uint64_t control_status_turn(struct core *core)
     buf_close(&body);
     if (now_ms >= root->sample_ms) control_load_sample(core);
     if (is_due) root->heartbeat_ms = now_ms + HEARTBEAT_MS;
+    root->has_change |= has_new_baseline(core);
     if (root->has_change || root->has_own_change || (is_due && !root->is_trusted))
         summarize(core, root);
     root->has_change = false;

@@ -1,9 +1,9 @@
 /* global.h - state that is common to all shards.
  *
- * Users, loaded scripts, function libraries, budgets and the definitions of search indexes are written in shard 0, and
- * copied into the log of every other shard. The node that receives such a command copies the change before it replies.
- * The leader of shard 0 copies in the background, in case that node fails. Options and MONITOR are shared among the
- * cores of one node. */
+ * Users, loaded scripts, function libraries, budgets, the definitions of search indexes and a finalized cluster version
+ * are written in shard 0, and copied into the log of every other shard. The node that receives such a command copies
+ * the change before it replies. The leader of shard 0 copies in the background, in case that node fails.
+ * Options and MONITOR are shared among the cores of one node. */
 #ifndef KV_SHARDING_GLOBAL_GLOBAL_H
 #define KV_SHARDING_GLOBAL_GLOBAL_H
 

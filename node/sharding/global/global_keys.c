@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/view.h"
@@ -22,12 +23,13 @@ void global_keys_install(struct eval *eval);
 
 static const struct slice version_key = KEY("global");
 static const struct slice flush_key = KEY(SCRIPTS_FLUSH_NAME);
+static const struct slice level_key = KEY("level");
 static const struct slice seen_prefix = KEY("seen:");
 /* In key order. */
-static const struct slice prefixes[] = {KEY("alias:"),  KEY("code:"),     KEY("function:"),
-                                        KEY("index:"),  KEY("libraries"), KEY("loaded:"),
-                                        KEY("option:"), KEY("quota:"),    KEY(SCRIPTS_FLUSH_NAME),
-                                        KEY("user:"),   KEY("users")};
+static const struct slice prefixes[] = {KEY("alias:"),           KEY("code:"),   KEY("function:"),
+                                        KEY("index:"),           KEY("level"),   KEY("libraries"),
+                                        KEY("loaded:"),          KEY("option:"), KEY("quota:"),
+                                        KEY(SCRIPTS_FLUSH_NAME), KEY("user:"),   KEY("users")};
 #define PREFIX_COUNT (sizeof prefixes / sizeof prefixes[0])
 
 /* Iterates over the applied global keys. */
@@ -48,8 +50,9 @@ static bool has_prefix(struct slice key, struct slice prefix)
     return key.size >= prefix.size && slice_equal(slice_of(key.data, prefix.size), prefix);
 }
 
-static bool is_global(struct slice key)
+static bool is_global(struct slice key, struct slice value)
 {
+    if (has_prefix(key, level_key)) return cluster_version_is_global(key, value);
     for (uint32_t i = 0; i < PREFIX_COUNT; i++) {
         if (has_prefix(key, prefixes[i])) return key.size <= KEY_SIZE_MAX;
     }
@@ -62,7 +65,12 @@ static bool next_applied(const struct shard *shard, struct iterator *at)
         const struct slice prefix = at->prefix < PREFIX_COUNT ? prefixes[at->prefix] : seen_prefix;
         at->entry = at->entry != NULL ? keydir_next(&at->cursor)
                                       : keydir_seek(store_keys(shard->store), prefix, &at->cursor);
-        if (at->entry != NULL && has_prefix(keydir_entry_key(at->entry), prefix)) return true;
+        if (at->entry == NULL) continue;
+        const struct slice key = keydir_entry_key(at->entry);
+        if (slice_equal(prefix, level_key)
+                ? cluster_version_is_global(key, keydir_info(at->entry).inline_value)
+                : has_prefix(key, prefix))
+            return true;
     }
     return false;
 }
@@ -123,7 +131,7 @@ static bool next_key(struct global_snapshot *snapshot, struct snapshot_key *key)
     }
     key->key = reader_sized(reader);
     key->value = reader_sized(reader);
-    if (!is_global(key->key)) reader->bad = true;
+    if (!is_global(key->key, key->value)) reader->bad = true;
     if (!reader->bad) key->hash = hash64(key->key.data, key->key.size);
     return !reader->bad;
 }
@@ -171,6 +179,8 @@ static void delete_missing(struct eval *eval, struct global_snapshot snapshot)
         const struct slice key = keydir_entry_key(at.entry);
         const uint64_t hash = hash64(key.data, key.size);
         if (bsearch(&hash, hashes.data, count, sizeof hash, compare_hashes) != NULL) continue;
+        /* Shard 0 may have been restored from an older backup, but this shard keeps its formats. */
+        if (slice_equal(key, level_key)) continue;
         const struct item before = eval_reserved_find(eval, key);
         if (before.exists) eval_delete(eval, key, &before);
     }

@@ -165,7 +165,7 @@ static void reset_budget(struct core *core)
 
     options->is_resetting = !budget_equal(cluster_options_applied(shard).budget,
                                           options->initial_budget) &&
-                            cluster_version_has(shard, WIRE_LEVEL_LARGE);
+                            cluster_version_use(shard, WIRE_LEVEL_LARGE);
     if (!options->is_resetting) return;
     budget_store_initial(shard, options->initial_budget);
     eviction_note_change(shard);

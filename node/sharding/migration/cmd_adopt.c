@@ -21,7 +21,7 @@ static void own_slots(struct migration *migration, const struct shard_map *map)
     /* A shard that owns slots has the rules already. */
     (void)migration_set_rules(shard, range.database, &map->rules[range.database], &ownership);
     ownership_put(shard, range.database, &ownership);
-    (void)cluster_version_has(shard, WIRE_LEVEL_LARGE); /* Logs the level. */
+    (void)cluster_version_use(shard, WIRE_LEVEL_LARGE); /* Logs the level. */
     const struct migration_record record = {
         .state = MIGRATION_OWNED,
         .id = wanted->id,

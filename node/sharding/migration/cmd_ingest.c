@@ -46,7 +46,7 @@ static void adopt(struct migration *migration, struct migration_record *record,
         slot_rules_decode(request->payload, &rules) &&
         migration_set_rules(shard, range.database, &rules, &ownership)) {
         ownership_put(shard, range.database, &ownership);
-        (void)cluster_version_has(shard,
+        (void)cluster_version_use(shard,
                                   WIRE_LEVEL_LARGE); /* Logs the level, which sharding requires. */
         migration->import.id = record->id;
         migration->import.flush_version = flush_version(shard, record);

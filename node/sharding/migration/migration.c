@@ -96,7 +96,7 @@ const char *migration_reason_text(enum migration_reason reason)
                                       "an earlier abort: free disk space (see kvctl disk)"),
         [MIGRATION_TOO_OLD] =
             ("a member of the target shard does not support JSON keys or the formats of release "
-             "0.5, or has not connected since upgrading: see kvctl status"),
+             "0.5: " CLUSTER_VERSION_ADVICE),
     };
     return texts[reason];
 }
@@ -161,7 +161,7 @@ bool migration_set_rules(struct shard *shard, uint8_t database, const struct slo
                                                  (struct slot_range){database, 0, SLOT_COUNT - 1});
     if (count > 0 && count < SLOT_COUNT) return false;
     ownership->rules = *rules;
-    (void)cluster_version_has(shard, WIRE_LEVEL_RULES); /* The controller has checked it. */
+    (void)cluster_version_use(shard, WIRE_LEVEL_RULES); /* The controller has checked it. */
     return true;
 }
 

@@ -12,7 +12,7 @@
 bool router_round_is_supported(const struct router *router)
 {
     const struct shard *shard = router->core->shard;
-    return peers_level(shard->peers, shard->level_supported, 0) >= WIRE_LEVEL_CHUNKS;
+    return peers_level(shard->peers, shard->version.assumed, 0) >= WIRE_LEVEL_CHUNKS;
 }
 
 void router_round_add(struct router_client *client, uint64_t shard)

@@ -99,7 +99,7 @@ void planner_open_snapshots(struct planner *planner)
     const bool reads_values = planner->part->command->plan == PLAN_MGET;
     if (!restart->is_shared || !planner_is_outermost(planner) ||
         !(ticket->has_many_keys || reads_values) ||
-        peers_level(shard->peers, shard->level_supported, 0) < WIRE_LEVEL_CHUNKS)
+        peers_level(shard->peers, shard->version.assumed, 0) < WIRE_LEVEL_CHUNKS)
         return;
     CHECK(ticket->is_admitted || !(ticket->has_many_keys || restart->is_serial));
     /* With larger results, it restarts as a serial read. */
