@@ -1,24 +1,16 @@
 #include "storage/encrypted_disk.h"
 
-#include <pthread.h>
-
 #include "storage/base/check.h"
-#include "storage/base/list.h"
 #include "storage/base/mem.h"
-#include "storage/encrypted_file.h"
+#include "storage/encrypted_disk_inner.h"
 
 struct open_file {
     bool is_exempt;
-    struct encrypted_file file;
-};
-
-struct wrapper {
-    struct disk inner;
-    const struct keyring *keyring;
-    pthread_mutex_t mutex; /* Guards @files. */
-    struct buf files;      /* struct open_file, by the handle of the inner disk. */
-    struct buf ciphers;    /* struct sector_cipher, by the number of the key; for read_now(). */
-    struct list requests;
+    bool is_writable;
+    bool
+        is_detached; /* A copy has replaced the file, and could not be opened. A write would be lost. */
+    uint64_t name_hash;
+    struct encrypted_file file; /* Its disk is NULL in a free slot. */
 };
 
 /* A submitted operation. */
@@ -27,6 +19,9 @@ struct request {
     struct disk_op *outer;
     struct wrapper *wrapper;
     struct open_file target;
+    disk_file handle; /* The inner disk's; -1: the operation names its file. */
+    bool owns_handle; /* A copy has replaced the file meanwhile. */
+    struct data_key *pin;
     struct buf stored;
     struct list link;
 };
@@ -54,20 +49,27 @@ static void *item_at(struct buf *array, uint64_t number, uint64_t size)
     return array->data + number * size;
 }
 
-static void register_file(struct wrapper *wrapper, struct open_file open, disk_file handle)
+static struct open_file *slot_of(struct wrapper *wrapper, disk_file handle)
+{
+    CHECK(handle >= 0);
+    return item_at(&wrapper->files, (uint64_t)handle, sizeof(struct open_file));
+}
+
+/* Returns the wrapper's handle for the inner disk's @handle. They differ only after a re-encryption. */
+static disk_file register_file(struct wrapper *wrapper, struct open_file open, disk_file handle)
 {
     open.file.handle = handle;
     (void)pthread_mutex_lock(&wrapper->mutex);
-    memcpy(item_at(&wrapper->files, (uint64_t)handle, sizeof open), &open, sizeof open);
+    while (slot_of(wrapper, handle)->file.disk != NULL) handle++;
+    *slot_of(wrapper, handle) = open;
     (void)pthread_mutex_unlock(&wrapper->mutex);
+    return handle;
 }
 
 static struct open_file file_of(struct wrapper *wrapper, disk_file handle)
 {
-    struct open_file open;
-    CHECK(handle >= 0);
     (void)pthread_mutex_lock(&wrapper->mutex);
-    memcpy(&open, item_at(&wrapper->files, (uint64_t)handle, sizeof open), sizeof open);
+    const struct open_file open = *slot_of(wrapper, handle);
     (void)pthread_mutex_unlock(&wrapper->mutex);
     CHECK(open.file.disk != NULL);
     return open;
@@ -76,13 +78,31 @@ static struct open_file file_of(struct wrapper *wrapper, disk_file handle)
 static struct open_file file_named(struct wrapper *wrapper, const char *name)
 {
     return (struct open_file){.is_exempt = encrypted_disk_is_exempt(name),
+                              .is_writable = true,
+                              .name_hash = encrypted_disk_hash(name),
                               .file = {.disk = &wrapper->inner, .handle = -1}};
+}
+
+/* These two return a file that the caller may change. */
+static struct open_file claim_name(struct wrapper *wrapper, const char *name)
+{
+    const struct open_file open = file_named(wrapper, name);
+    encrypted_disk_rewrite_yield(wrapper, open.name_hash);
+    return open;
+}
+
+static struct open_file claim_handle(struct wrapper *wrapper, disk_file handle)
+{
+    if (wrapper->rewrite != NULL)
+        encrypted_disk_rewrite_yield(wrapper, file_of(wrapper, handle).name_hash);
+    return file_of(wrapper, handle);
 }
 
 static enum err wrapper_open(void *context, const char *name, bool writable, disk_file *file)
 {
     struct wrapper *wrapper = context;
-    struct open_file open = file_named(wrapper, name);
+    struct open_file open = claim_name(wrapper, name);
+    open.is_writable = writable;
     *file = -1;
     enum err err = wrapper->inner.open(wrapper->inner.context, name, writable, &open.file.handle);
     if (err != OK) return err;
@@ -92,9 +112,62 @@ static enum err wrapper_open(void *context, const char *name, bool writable, dis
         wrapper->inner.close(wrapper->inner.context, open.file.handle);
         return err;
     }
-    *file = open.file.handle;
-    register_file(wrapper, open, *file);
+    *file = register_file(wrapper, open, open.file.handle);
     return OK;
+}
+
+bool encrypted_disk_is_wrapper(const struct disk *disk)
+{
+    return disk->open == wrapper_open;
+}
+
+bool encrypted_disk_is_retired(const struct disk *disk, disk_file file)
+{
+    CHECK(encrypted_disk_is_wrapper(disk));
+    const struct open_file *open = slot_of(disk->context, file); /* No lock, as in read_now(). */
+    return open->file.key != NULL && open->file.key != disk->keyring->newest;
+}
+
+/* Closes @handle of the inner disk, or leaves that to a read that still uses it. */
+static void release_handle(struct wrapper *wrapper, disk_file handle)
+{
+    LIST_EACH(struct request, request, &wrapper->requests, link) {
+        if (request->handle != handle) continue;
+        CHECK(request->outer->kind == DISK_READ);
+        request->owns_handle = true;
+        return;
+    }
+    wrapper->inner.close(wrapper->inner.context, handle);
+}
+
+static bool reopen(struct wrapper *wrapper, const char *name, struct open_file *open)
+{
+    struct disk *inner = &wrapper->inner;
+    struct encrypted_file copy = {.disk = inner};
+    if (inner->open(inner->context, name, open->is_writable, &copy.handle) != OK) return false;
+    const bool is_loaded = encrypted_file_load(&copy, wrapper->keyring) == OK;
+    release_handle(wrapper, is_loaded ? open->file.handle : copy.handle);
+    if (is_loaded) open->file = copy;
+    return is_loaded;
+}
+
+void encrypted_disk_reopen(struct wrapper *wrapper, const char *name,
+                           const struct encrypted_file *original)
+{
+    const uint64_t name_hash = encrypted_disk_hash(name);
+    (void)pthread_mutex_lock(&wrapper->mutex);
+    for (uint64_t i = 0; i < wrapper->files.size / sizeof(struct open_file); i++) {
+        struct open_file *open = slot_of(wrapper, (disk_file)i);
+        if (open->file.disk == NULL || open->name_hash != name_hash) continue;
+
+        /* The handle may be that of an earlier file with this name. */
+        if (encrypted_file_load(&open->file, wrapper->keyring) != OK) {
+            open->is_detached = true;
+        } else if (memcmp(open->file.nonce, original->nonce, sizeof original->nonce) == 0) {
+            open->is_detached = !reopen(wrapper, name, open);
+        }
+    }
+    (void)pthread_mutex_unlock(&wrapper->mutex);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -103,7 +176,7 @@ static enum err wrapper_size(void *context, disk_file file, uint64_t *size)
 {
     struct wrapper *wrapper = context;
     const struct open_file open = file_of(wrapper, file);
-    return open.is_exempt ? wrapper->inner.size(wrapper->inner.context, file, size)
+    return open.is_exempt ? wrapper->inner.size(wrapper->inner.context, open.file.handle, size)
                           : encrypted_file_size(&open.file, size);
 }
 
@@ -141,9 +214,10 @@ static enum err wrapper_read_now(void *context, disk_file file, uint64_t offset,
     struct wrapper *wrapper = context;
     const struct disk *inner = &wrapper->inner;
     /* No lock: other threads open files only while this one waits for them in share(). */
-    const struct open_file *open = item_at(&wrapper->files, (uint64_t)file, sizeof *open);
+    const struct open_file *open = slot_of(wrapper, file);
     const struct data_key *key = open->file.key;
-    if (open->is_exempt) return inner->read_now(inner->context, file, offset, data, size);
+    if (open->is_exempt)
+        return inner->read_now(inner->context, open->file.handle, offset, data, size);
     if (key == NULL) return ERR_AGAIN;
     struct sector_cipher *cipher = item_at(&wrapper->ciphers, key->number, sizeof *cipher);
     if (cipher->data == NULL) sector_cipher_init(cipher, key->secret, CIPHER_DECRYPT);
@@ -159,7 +233,8 @@ static enum err translate(const struct wrapper *wrapper, struct open_file *open,
     enum err err = OK;
     if (open->is_exempt) return OK;
     if (op->kind == DISK_WRITE) {
-        if (encrypted_file_load(&open->file, wrapper->keyring) != OK) return ERR_IO;
+        if (open->is_detached || encrypted_file_load(&open->file, wrapper->keyring) != OK)
+            return ERR_IO;
         /* The inner disk's zeros must begin and end at the borders of cipher blocks. */
         if (op->unused > 0)
             CHECK(((op->offset + op->data.size) | op->unused) % CIPHER_BLOCK_SIZE == 0);
@@ -177,12 +252,13 @@ static enum err wrapper_write_sync(void *context, disk_file file, uint64_t offse
                                    struct slice data)
 {
     struct wrapper *wrapper = context;
-    struct open_file open = file_of(wrapper, file);
+    struct open_file open = claim_handle(wrapper, file);
     struct disk_op op = {.kind = DISK_WRITE, .offset = offset, .data = data};
     struct buf stored = {0};
     enum err err = translate(wrapper, &open, &op, &stored);
     if (err == OK)
-        err = wrapper->inner.write_sync(wrapper->inner.context, file, op.offset, op.data);
+        err = wrapper->inner.write_sync(wrapper->inner.context, open.file.handle, op.offset,
+                                        op.data);
     buf_close(&stored);
     return err;
 }
@@ -191,13 +267,15 @@ static enum err wrapper_create(void *context, const char *name, uint64_t size, s
                                disk_file *file)
 {
     struct wrapper *wrapper = context;
-    struct open_file open = file_named(wrapper, name);
+    struct open_file open = claim_name(wrapper, name);
+    struct data_key *pin = keyring_pin(wrapper->keyring, KEYRING_PIN_NEWEST);
     struct disk_op op = {.kind = DISK_CREATE, .size = size, .data = data};
     struct buf stored = {0};
     enum err err = translate(wrapper, &open, &op, &stored);
     if (err == OK)
         err = wrapper->inner.create(wrapper->inner.context, name, op.size, op.data, file);
-    if (err == OK) register_file(wrapper, open, *file);
+    if (err == OK) *file = register_file(wrapper, open, *file);
+    keyring_unpin(pin);
     buf_close(&stored);
     return err;
 }
@@ -205,11 +283,13 @@ static enum err wrapper_create(void *context, const char *name, uint64_t size, s
 static enum err wrapper_replace(void *context, const char *name, struct slice data)
 {
     struct wrapper *wrapper = context;
-    struct open_file open = file_named(wrapper, name);
+    struct open_file open = claim_name(wrapper, name);
+    struct data_key *pin = keyring_pin(wrapper->keyring, KEYRING_PIN_NEWEST);
     struct disk_op op = {.kind = DISK_REPLACE, .data = data};
     struct buf stored = {0};
     enum err err = translate(wrapper, &open, &op, &stored);
     if (err == OK) err = wrapper->inner.replace(wrapper->inner.context, name, op.data);
+    keyring_unpin(pin);
     buf_close(&stored);
     return err;
 }
@@ -240,6 +320,7 @@ static bool prepare_change(struct disk_op *op)
 static void request_destroy(struct request *request)
 {
     list_remove(&request->link);
+    keyring_unpin(request->pin);
     buf_close(&request->stored);
     mem_free(request);
 }
@@ -248,29 +329,35 @@ static void request_done(struct disk_op *op)
 {
     struct request *request = op->owner;
     struct disk_op *outer = request->outer;
-    if (op->kind == DISK_CREATE && op->result == OK)
-        register_file(request->wrapper, request->target, op->file);
-    outer->file = op->file;
+    struct wrapper *wrapper = request->wrapper;
+    const disk_file owned = request->owns_handle ? request->handle : -1;
+    if (op->kind == DISK_CREATE)
+        outer->file = op->result == OK ? register_file(wrapper, request->target, op->file) : -1;
     outer->result = op->result;
     outer->elapsed_us = op->elapsed_us;
     outer->sync_us = op->sync_us;
     outer->next = NULL;
     request_destroy(request);
+    if (owned >= 0) release_handle(wrapper, owned);
     if (outer->done != NULL) outer->done(outer);
 }
 
 static void wrapper_submit(void *context, struct disk_op *op)
 {
     struct wrapper *wrapper = context;
-    const bool has_handle = op->kind == DISK_WRITE || op->kind == DISK_TRIM ||
-                            (op->kind == DISK_READ && op->file >= 0);
     struct request *request = mem_alloc(sizeof *request);
-    *request = (struct request){
-        .op = *op,
-        .outer = op,
-        .wrapper = wrapper,
-        .target = has_handle ? file_of(wrapper, op->file) : file_named(wrapper, op->name),
-    };
+    *request = (struct request){.op = *op, .outer = op, .wrapper = wrapper};
+    if (op->kind == DISK_READ) {
+        request->target = op->file >= 0 ? file_of(wrapper, op->file)
+                                        : file_named(wrapper, op->name);
+    } else if (op->kind == DISK_WRITE || op->kind == DISK_TRIM) {
+        request->target = claim_handle(wrapper, op->file);
+    } else {
+        request->target = claim_name(wrapper, op->name);
+        request->pin = keyring_pin(wrapper->keyring, KEYRING_PIN_NEWEST);
+    }
+
+    request->handle = request->op.file = request->target.file.handle;
     request->op.prepare = op->kind == DISK_READ ? prepare_read : prepare_change;
     request->op.done = request_done;
     request->op.owner = request;
@@ -278,6 +365,15 @@ static void wrapper_submit(void *context, struct disk_op *op)
     list_append(&wrapper->requests, &request->link);
     op->next = &request->op;
     wrapper->inner.submit(wrapper->inner.context, &request->op);
+}
+
+bool encrypted_disk_is_changing(const struct wrapper *wrapper, uint64_t name_hash)
+{
+    LIST_EACH(const struct request, request, &wrapper->requests, link) {
+        if (request->outer->kind != DISK_READ && request->target.name_hash == name_hash)
+            return true;
+    }
+    return false;
 }
 
 /* ---- calls that are passed on ---------------------------------------------------------------- */
@@ -296,26 +392,38 @@ static void wrapper_wait(void *context, struct disk_op *op)
 
 static void wrapper_close(void *context, disk_file file)
 {
-    const struct disk *inner = inner_of(context);
-    inner->close(inner->context, file);
+    struct wrapper *wrapper = context;
+    const disk_file handle = file_of(wrapper, file).file.handle;
+    (void)pthread_mutex_lock(&wrapper->mutex);
+    *slot_of(wrapper, file) = (struct open_file){0};
+    (void)pthread_mutex_unlock(&wrapper->mutex);
+    wrapper->inner.close(wrapper->inner.context, handle);
 }
 
 static void wrapper_warm(void *context, disk_file file, uint64_t offset, uint64_t size)
 {
     const struct disk *inner = inner_of(context);
-    inner->warm(inner->context, file, ENCRYPTED_HEADER_SIZE + offset, size);
+    const struct open_file *open = slot_of(context, file); /* No lock, as in read_now(). */
+    inner->warm(inner->context, open->file.handle, ENCRYPTED_HEADER_SIZE + offset, size);
 }
 
 static enum err wrapper_rename(void *context, const char *from, const char *to)
 {
-    const struct disk *inner = inner_of(context);
+    struct wrapper *wrapper = context;
     CHECK(encrypted_disk_is_exempt(from) == encrypted_disk_is_exempt(to));
-    return inner->rename(inner->context, from, to);
+    encrypted_disk_rewrite_yield(wrapper, encrypted_disk_hash(from));
+    encrypted_disk_rewrite_yield(wrapper, encrypted_disk_hash(to));
+
+    struct data_key *pin = keyring_pin(wrapper->keyring, KEYRING_PIN_ALL);
+    const enum err err = wrapper->inner.rename(wrapper->inner.context, from, to);
+    keyring_unpin(pin);
+    return err;
 }
 
 static enum err wrapper_remove(void *context, const char *name)
 {
     const struct disk *inner = inner_of(context);
+    encrypted_disk_rewrite_yield(context, encrypted_disk_hash(name));
     return inner->remove(inner->context, name);
 }
 
@@ -387,11 +495,18 @@ void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring)
     };
 }
 
+struct disk *encrypted_disk_inner(const struct disk *disk)
+{
+    CHECK(encrypted_disk_is_wrapper(disk));
+    return &((struct wrapper *)disk->context)->inner;
+}
+
 void encrypted_disk_unwrap(struct disk *disk)
 {
     if (disk->keyring == NULL) return;
     struct wrapper *wrapper = disk->context;
     *disk = wrapper->inner;
+    encrypted_disk_rewrite_destroy(wrapper);
     LIST_EACH(struct request, request, &wrapper->requests, link) request_destroy(request);
     for (uint64_t i = 0; i < wrapper->ciphers.size / sizeof(struct sector_cipher); i++)
         sector_cipher_close(item_at(&wrapper->ciphers, i, sizeof(struct sector_cipher)));

@@ -21,5 +21,24 @@ void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring);
 void encrypted_disk_unwrap(struct disk *disk);
 /* True for the few files that stay unencrypted. */
 bool encrypted_disk_is_exempt(const char *name);
+/* False also for an overlay (overlay_disk.h) of a wrapper. The functions below need the wrapper itself. */
+bool encrypted_disk_is_wrapper(const struct disk *disk);
+/* Returns the disk beneath the wrapper @disk, for other threads' access to those files. */
+struct disk *encrypted_disk_inner(const struct disk *disk);
+/* True if the data key of @file is not the newest. Only for the thread that submits. */
+bool encrypted_disk_is_retired(const struct disk *disk, disk_file file);
+
+/* ---- encrypted_disk_rewrite.c: replaces each file that has a retired key with a copy ---------- */
+
+struct encrypted_disk_rewrite {
+    const char *folder; /* The store's. The top directory and received snapshots are covered too. */
+    uint64_t rate;      /* Bytes per second. */
+    uint64_t free_size_min; /* The disk space that a copy must leave. */
+};
+/* Call periodically. Users of @disk notice nothing: contents and open handles stay valid. */
+void encrypted_disk_rewrite_tick(struct disk *disk, const struct encrypted_disk_rewrite *options,
+                                 uint64_t now_ms);
+/* Abandons the current file, and waits for the disk. @disk need not be encrypted. */
+void encrypted_disk_rewrite_stop(struct disk *disk);
 
 #endif

@@ -34,8 +34,28 @@ void keyring_random(const struct keyring *keyring, void *data, uint32_t size)
 
 uint32_t keyring_count(const struct keyring *keyring)
 {
-    const struct data_key *newest = keyring->newest;
-    return newest != NULL ? newest->number + 1 : 0;
+    return keyring->count;
+}
+
+struct data_key *keyring_pin(const struct keyring *keyring, enum keyring_pin which)
+{
+    struct data_key *key = keyring->newest;
+    while (which == KEYRING_PIN_ALL && key->older != NULL) key = key->older;
+    key->pin_count++;
+    return key;
+}
+
+void keyring_unpin(struct data_key *pin)
+{
+    if (pin != NULL) pin->unpin_count++;
+}
+
+const char *keyring_exposure_text(enum keyring_exposure exposure)
+{
+    CHECK(exposure != KEYRING_NOT_EXPOSED);
+    return exposure == KEYRING_BESIDE_DATA
+               ? "is inside the data directory, so every copy of the data includes its key"
+               : "has permissions that let other users read or change it";
 }
 
 const struct data_key *keyring_find(const struct keyring *keyring, uint64_t id)
@@ -48,9 +68,11 @@ const struct data_key *keyring_find(const struct keyring *keyring, uint64_t id)
 static void add_key(struct keyring *keyring, const uint8_t row[ROW_SIZE])
 {
     struct data_key *key = mem_alloc(sizeof *key);
+    struct data_key *older = keyring->newest;
     *key = (struct data_key){
-        .older = keyring->newest, .number = keyring_count(keyring), .id = get_u64(row)};
+        .older = older, .number = older != NULL ? older->number + 1 : 0, .id = get_u64(row)};
     memcpy(key->secret, row + 8, sizeof key->secret);
+    keyring->count++;
     keyring->newest = key;
 }
 
@@ -70,6 +92,7 @@ void keyring_close(struct keyring *keyring)
         explicit_bzero(key, sizeof *key);
         mem_free(key);
     }
+    keyring->count = 0;
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -105,10 +128,19 @@ static uint64_t pad_and_repeat(struct buf *bytes)
     return hash64(bytes->data, bytes->size);
 }
 
-static void encode(const struct keyring *keyring, const uint8_t new_row[ROW_SIZE],
+static uint32_t kept_count(const struct keyring *keyring)
+{
+    uint32_t count = 0;
+    for (const struct data_key *key = keyring->newest; key != NULL; key = key->older)
+        count += !key->is_dropped;
+    return count;
+}
+
+/* @new_row may be NULL. */
+static void encode(const struct keyring *keyring, const uint8_t *new_row,
                    const struct master_key *master, struct buf *out)
 {
-    const uint64_t size = (keyring_count(keyring) + 1) * ROW_SIZE;
+    const uint64_t size = (kept_count(keyring) + (new_row != NULL)) * ROW_SIZE;
     buf_text(out, MAGIC);
     buf_u32(out, VERSION);
     buf_u32(out, (uint32_t)size);
@@ -117,27 +149,35 @@ static void encode(const struct keyring *keyring, const uint8_t new_row[ROW_SIZE
                    KEYS_OFFSET - NONCE_OFFSET);
 
     uint8_t *rows = buf_extend(out, size + TAG_SIZE);
-    for (const struct data_key *key = keyring->newest; key != NULL; key = key->older) {
-        put_u64(rows + key->number * ROW_SIZE, key->id);
-        memcpy(rows + key->number * ROW_SIZE + 8, key->secret, sizeof key->secret);
+    uint8_t *row = rows + size;
+    if (new_row != NULL) {
+        row -= ROW_SIZE;
+        memcpy(row, new_row, ROW_SIZE);
     }
-    memcpy(rows + size - ROW_SIZE, new_row, ROW_SIZE);
+    for (const struct data_key *key = keyring->newest; key != NULL; key = key->older) {
+        if (key->is_dropped) continue;
+        row -= ROW_SIZE;
+        put_u64(row, key->id);
+        memcpy(row + 8, key->secret, sizeof key->secret);
+    }
+    CHECK(row == rows);
     CHECK(run_gcm(out->data, master, CIPHER_ENCRYPT));
     buf_u64(out, hash64(out->data, out->size));
 }
 
 static enum err write_file(struct keyring *keyring, struct disk *disk,
-                           const struct master_key *master)
+                           const struct master_key *master, bool adds_key)
 {
     uint8_t row[ROW_SIZE];
     struct buf bytes = {0};
-    if (keyring_count(keyring) >= KEYS_MAX) return ERR_TOO_BIG;
+    if (kept_count(keyring) + adds_key > KEYS_MAX) return ERR_TOO_BIG;
     keyring_random(keyring, row, sizeof row);
-    encode(keyring, row, master, &bytes);
+    encode(keyring, adds_key ? row : NULL, master, &bytes);
     const uint64_t hash = pad_and_repeat(&bytes);
     const enum err err = disk->replace(disk->context, KEYRING_FILE, buf_slice(&bytes));
     if (err == OK) {
-        add_key(keyring, row);
+        if (adds_key) add_key(keyring, row);
+        keyring->count = kept_count(keyring);
         keyring->master_id = master->id;
         keyring->file_hash = hash;
     }
@@ -161,7 +201,7 @@ enum err keyring_rotate(struct keyring *keyring, struct disk *disk,
                         const struct master_keys *masters)
 {
     if (keyring_check_rotation(keyring, masters) != KEYRING_NO_PROBLEM) return ERR_INVALID;
-    return write_file(keyring, disk, &masters->list[0]);
+    return write_file(keyring, disk, &masters->list[0], true);
 }
 
 enum err keyring_rewrite(struct keyring *keyring, struct disk *disk,
@@ -169,7 +209,14 @@ enum err keyring_rewrite(struct keyring *keyring, struct disk *disk,
 {
     CHECK(keyring_count(keyring) > 0);
     const struct master_key *current = master_key_find(masters, keyring->master_id);
-    return current != NULL ? write_file(keyring, disk, current) : ERR_INVALID;
+    return current != NULL ? write_file(keyring, disk, current, true) : ERR_INVALID;
+}
+
+enum err keyring_save(struct keyring *keyring, struct disk *disk, const struct master_keys *masters)
+{
+    CHECK(kept_count(keyring) > 0);
+    const struct master_key *current = master_key_find(masters, keyring->master_id);
+    return current != NULL ? write_file(keyring, disk, current, false) : ERR_INVALID;
 }
 
 bool keyring_is_intact(const struct keyring *keyring, struct disk *disk)

@@ -2,6 +2,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/encrypted_disk.h"
 #include "storage/log_index.h"
 
 /* ---- pending images -------------------------------------------------------------------------- */
@@ -41,10 +42,29 @@ static struct log_image *image_add(struct log *log)
     return image;
 }
 
+static bool has_retired_key(const struct log *log, const struct log_segment *segment)
+{
+    return log->is_encrypted && segment != NULL &&
+           encrypted_disk_is_retired(log->config.disk, segment->handle);
+}
+
+/* Returns whether the active segment must take no further entry, because its data key is retired. Another thread
+ * rotates keys, so the log looks before each append, and when it adopts the spare. */
+static NOINLINE bool leaves_retired_key(struct log *log)
+{
+    if (!has_retired_key(log, log->active)) return false;
+    log->is_roll_wanted = true;
+    return true;
+}
+
 /* The image that takes @size more bytes; the last one, unless that would make its group
  * too large. */
 static struct log_image *image_for(struct log *log, uint64_t size)
 {
+    /* A placed image is bound to the active segment. */
+    if (log->is_encrypted && leaves_retired_key(log) && log->images_count == 1 &&
+        log_is_placed(log))
+        return image_add(log);
     if (log->images_count > 0) {
         struct log_image *last = log->images[log->images_count - 1];
         const uint64_t total = last->bytes.size - GROUP_HEADER_SIZE + size;
@@ -92,6 +112,7 @@ void log_append_from(struct log *log, struct slice bytes, struct buf *owner)
         log_append(log, bytes);
         return;
     }
+    (void)leaves_retired_key(log); /* The record gets a new image in any case. */
     struct log_image *image = image_add(log);
     image_list(log, image, bytes);
     /* To copy so much into fresh memory takes many times as long as to move it within its own. */
@@ -410,6 +431,7 @@ static NOINLINE bool make_room(struct log *log, uint64_t size, bool may_spend)
     CHECK(!log_is_placed(log));
     /* Made before a record came that is larger than a whole segment. */
     if (spare_ready(log) && !has_room(log->spare, size)) spare_discard(log);
+    if (spare_ready(log) && has_retired_key(log, log->spare)) spare_discard(log);
     if (!spare_ready(log)) {
         if (log->spare_pending) return false;
         if (!log->nospace || (may_spend && reserve_release(&log->reserve))) spare_request(log);
@@ -598,6 +620,13 @@ COLD void log_roll(struct log *log)
     log->active = NULL;
 }
 
+void log_follow_key(struct log *log)
+{
+    if (log->stopped) return;
+    if (leaves_retired_key(log)) log_roll(log);
+    if (spare_ready(log) && has_retired_key(log, log->spare)) spare_discard(log);
+}
+
 void log_stop(struct log *log)
 {
     wait_write(log);
@@ -618,6 +647,7 @@ void log_init(struct log *log, const struct log_config *config)
         .prng = prng_seed(config->random_seed),
         .first_index = 1,
         .number_next = 1,
+        .is_encrypted = encrypted_disk_is_wrapper(config->disk),
         .mark_ms = UINT64_MAX,
         .spare_block = mem_alloc(SEGMENT_BLOCK_SIZE),
     };

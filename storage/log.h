@@ -129,8 +129,9 @@ struct log {
     uint64_t write_index; /* persisted when the write under way is complete; cuts lower it */
     bool write_mark;
     bool is_roll_wanted; /* log_roll() was called and has to wait */
-    bool unmarked;       /* the newest durable group is not followed by another one */
-    uint64_t mark_ms;    /* when to mark it; UINT64_MAX: idle time has not begun */
+    bool is_encrypted;
+    bool unmarked;    /* the newest durable group is not followed by another one */
+    uint64_t mark_ms; /* when to mark it; UINT64_MAX: idle time has not begun */
     struct tail tail;
 
     struct log_run *runs;
@@ -175,6 +176,8 @@ uint64_t log_deadline(const struct log *log);
 /* The next group goes to a new segment: the active one becomes full and can be sealed, at once or when what is under
  * way or placed in it (log_index.h) is durable. */
 void log_roll(struct log *log);
+/* Leaves an active segment and a spare whose data key is retired (keyring.h). An append does so by itself. */
+void log_follow_key(struct log *log);
 /* Waits for all operations, after which the log never writes again: what is pending stays in memory. */
 void log_stop(struct log *log);
 uint32_t log_take_number(struct log *log); /* for a new file, above all others */

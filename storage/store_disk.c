@@ -1,5 +1,6 @@
 #include "storage/store_disk.h"
 
+#include "storage/encrypted_disk.h"
 #include "storage/store_inner.h"
 
 uint64_t store_room(const struct store *store)
@@ -30,6 +31,18 @@ bool store_spend_reserve(struct store *store)
 const struct latency *store_write_part(const struct store *store, bool is_sync)
 {
     return is_sync ? &store->log.syncs : &store->log.unsynced;
+}
+
+void store_reencrypt(struct store *store, uint64_t rate, uint64_t now_ms)
+{
+    if (!store->log.is_encrypted) return;
+    const struct encrypted_disk_rewrite options = {
+        .folder = store->config.folder,
+        .rate = rate,
+        .free_size_min = STORE_FREE_SEGMENTS * store->config.segment_size,
+    };
+    log_follow_key(&store->log);
+    encrypted_disk_rewrite_tick(store->config.disk, &options, now_ms);
 }
 
 uint64_t store_tail_size(const struct store *store)

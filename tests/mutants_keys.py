@@ -22,4 +22,25 @@ MUTANTS = [
         "(void)is_import;",
         ["test_keyring an_import"],
     ),
+    (
+        "encryption: the log adopts a spare with a retired key",
+        "storage/log.c",
+        "return log->is_encrypted && segment != NULL &&",
+        "return log->is_encrypted && segment != NULL && segment != log->spare &&",
+        ["test_reencryption no_entry"],
+    ),
+    (
+        "encryption: a copy replaces a file that has changed",
+        "storage/encrypted_disk_rewrite.c",
+        "if (rewrite->outcome == OUTCOME_PENDING) {",
+        "if (true) {",
+        ["test_reencryption a_write"],
+    ),
+    (
+        "encryption: the key of a file that is being moved is dropped",
+        "storage/keyring.c",
+        "which == KEYRING_PIN_ALL &&",
+        "which != KEYRING_PIN_ALL &&",
+        ["test_reencryption may_have_missed"],
+    ),
 ]
