@@ -746,4 +746,9 @@ void sim_disk_put_image(struct sim_disk *disk, const struct sim_image *image)
     check_closed(disk);
     sim_image_close(&disk->image);
     sim_image_copy(image, &disk->image);
+    /* A real copy has the keyring of its time. */
+    for (struct data_key *key = disk->keyring.newest; key != NULL; key = key->older) {
+        disk->keyring.count += key->is_dropped;
+        key->is_dropped = false;
+    }
 }

@@ -46,6 +46,11 @@ struct sim_disk {
     struct prng prng;
     struct keyring keyring; /* Empty without encryption. */
     struct prng key_prng;
+    struct { /* Of sim_keys.h. */
+        uint64_t scan_at, rotate_at;
+        const struct data_key *key; /* The last that it has added, */
+        uint64_t last_index;        /* and the end of the log at that time. */
+    } rotation;
     struct sim_image image;
     struct sim_image survivors; /* after a stop */
     bool is_stopped;
