@@ -7,7 +7,7 @@
 #include "storage/base/hash.h"
 
 #define VERSION                                                                                    \
-    1u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
+    2u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
 #define CHECKSUM_SIZE 8u
 #define PREFETCH_COUNT 1024u
 

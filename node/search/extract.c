@@ -65,9 +65,12 @@ static void add_stop_word(struct extract *extract, uint32_t number)
         CHECK(data->size == size_offset);
         buf_u32(data, 0);
         value->has_stop_words = true;
+        extract->stop_position = 0;
     }
 
-    stop_words_append(data, value->count, number);
+    stop_words_pack(data, extract->schema->stop_word_count, value->count - extract->stop_position,
+                    number);
+    extract->stop_position = value->count;
     put_u32(data->data + size_offset, (uint32_t)(data->size - size_offset - sizeof(uint32_t)));
     /* Many fields can index the same text, and a document's offsets have 32 bits. */
     if (data->size > DATA_SIZE_MAX) extract->failure = "the document has too many stop words";
@@ -145,7 +148,7 @@ static bool begin_value(const struct extract *extract)
     while (data->size % 8 != 0) buf_u8(data, 0);
     value->is_present = true;
     value->first = extract->draft->head->occurrence_count;
-    value->offset = (uint32_t)data->size;
+    value->offset = (uint32_t)data->size & INT32_MAX;
     return true;
 }
 
@@ -200,6 +203,7 @@ static float *add_vector(struct extract *extract)
     struct stored_vector *vector = (void *)buf_extend(&extract->draft->data,
                                                       vector_stored_size(dimensions));
     end_data(extract);
+    vector->row = vector->offset = 0;
     return vector->elements;
 }
 
@@ -240,7 +244,8 @@ static bool reuse_field(struct extract *extract, const struct slice *sources, ui
         document_charge(extract->context, sources[i].size / 2048 + (i % 16 == 15));
     }
     value_of(extract)->source_hash = hash;
-    if (extract->previous == NULL || extract->previous->values[extract->field].source_hash != hash)
+    if (extract->previous == NULL || extract->previous->values[extract->field].has_expiry ||
+        extract->previous->values[extract->field].source_hash != hash)
         return false;
     extract_unchanged_field(extract, extract->field);
     return true;
@@ -255,7 +260,8 @@ void extract_hash_field(struct extract *extract, uint32_t number, struct slice v
     extract->field = number;
     const struct schema_field *field = field_of(extract);
     value_of(extract)->expiry_ms = expiry_ms;
-    if (reuse_field(extract, &value, 1)) return;
+    value_of(extract)->has_expiry = expiry_ms != 0;
+    if (expiry_ms == 0 && reuse_field(extract, &value, 1)) return;
     if (field->kind == SCHEMA_VECTOR) {
         float *vector = add_vector(extract);
         if (vector != NULL && !vector_decode(&field->vector, value, vector))

@@ -13,6 +13,7 @@ struct extract {
     /* Why the key does not fit the schema, and in which field. As in Redis, such a key is not indexed at all. */
     const char *failure;
     uint32_t field;
+    uint32_t stop_position; /* Of the last stop word in that field. */
 };
 
 /* Empties the draft. */

@@ -1,5 +1,6 @@
 #include "node/search/indexer.h"
 
+#include "node/engine/cluster_version.h"
 #include "node/engine/databases.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/shard.h"
@@ -144,7 +145,7 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
                          : "a value cannot be read until its file is repaired");
     index->stall = stall;
     index->is_stalled_when_full = memory_index_size(indexer->core->shard) - index->measured_size +
-                                      search_index_size(contents) >=
+                                      indexer_counted_size(indexer, index) >=
                                   indexer->core->shard->memory.index_size_max;
     index->retry_ms = indexer->core->now_ms + RETRY_MS;
     index->rejected_count = 0;
@@ -604,6 +605,7 @@ NOINLINE void indexer_turn(struct core *core)
         is_behind |= !indexer_is_current(index) || index->contents.history.count > 0;
     }
     indexer_account_memory(indexer);
+    is_behind |= indexer_fit_vectors(indexer);
     checkpoint_turn(indexer);
     store_changes(shard->store)->is_due = is_behind || shard->eviction.awaits_indexer ||
                                           shard->memory.search_reserved_size > 0 ||
@@ -618,6 +620,12 @@ void indexer_tick(struct core *core)
     indexer_estimate_close(&indexer->estimate);
     indexer_log_sizes(indexer);
     checkpoint_tick(indexer);
+
+    /* Other keys, other shards and the limit change the free memory without any work for the indexer. */
+    const bool counted_all = indexer->counts_all;
+    indexer->counts_all = cluster_version_assumed(core->shard) == WIRE_LEVEL_CHUNKS;
+    store_changes(core->shard->store)->is_due |= indexer_fit_vectors(indexer) ||
+                                                 indexer->counts_all != counted_all;
     store_changes(core->shard->store)->is_due |= indexer->writer.stage != CHECKPOINT_IDLE;
 }
 

@@ -86,7 +86,7 @@ static void check_idle(const struct indexer *indexer, const struct store_changes
         CHECK(indexer_is_current(index));
         CHECK(index->contents.history.count == 0);
         CHECK(index->stored == databases_stored(shard, schema_key_database(index->key)));
-        CHECK(index->measured_size == search_index_size(&index->contents));
+        CHECK(index->measured_size == indexer_counted_size(indexer, index));
         spaces |= 1u << space_of_keys(index->stored);
         size += index->measured_size;
         database_sizes[index->stored] += index->measured_size;

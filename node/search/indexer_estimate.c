@@ -203,12 +203,12 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
 {
     const struct search_index *index = &owner->contents;
     struct shard *shard = indexer->core->shard;
-    struct estimate estimate = {
-        .indexer = indexer,
-        .index = index,
-        .effect = effect,
-        .counted = {&indexer->counted_hashes, growth->search_id ^ owner->id, 0},
-        .units = *units};
+    struct estimate estimate = {.indexer = indexer,
+                                .index = index,
+                                .effect = effect,
+                                .counted = {&indexer->counted_hashes, growth->search_id ^ owner->id,
+                                            0, indexer->counts_all},
+                                .units = *units};
     estimate.context = (struct document_context){&estimate.arena, charge, &estimate};
     estimate.hash = (struct hash_source){.storage_id = shard->storage_id,
                                          .subkey = &indexer->estimate.subkey,

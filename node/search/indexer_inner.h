@@ -4,6 +4,7 @@
  *   indexer_estimate.c  bounds the memory of a write
  *   indexer_memory.c    limits and reservations
  *   indexer_sizes.c     logs the sizes of the indexes
+ *   indexer_vectors.c   drops and restores the vector tables
  *   indexer_read.c      reads one key into a draft
  *   indexer_rebuild.c   follows the rebuild after a start
  *   indexer_snapshots.c provides the revisions of snapshots */
@@ -54,6 +55,8 @@ struct indexer {
     struct buf record_key;
     struct checkpoint_writer writer;
     bool has_waiters;
+    /* A member may run release 0.5 or return to it, where all memory of an index counts toward the limit. */
+    bool counts_all;
 
     /* The fiber, and what it holds while it is paused. */
     struct fiber *fiber;
@@ -81,6 +84,8 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
 
 /* ---- indexer_memory.c ------------------------------------------------------------------------ */
 
+/* The memory of @index that counts toward the limit. */
+uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexer_index *index);
 /* True if indexer.draft may become the document of @key. May pause. */
 bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *index,
                         struct slice key);
@@ -88,6 +93,11 @@ bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *ind
 void indexer_extend_fences(const struct indexer *indexer, struct indexer_index *index);
 /* Reports the sizes of the indexes, and releases reservations. Call after each slice. */
 void indexer_account_memory(struct indexer *indexer);
+
+/* ---- indexer_vectors.c ----------------------------------------------------------------------- */
+
+/* Does a slice of the work. True if there was any: the sizes may then have changed, and more may follow. */
+bool indexer_fit_vectors(const struct indexer *indexer);
 
 /* ---- indexer_estimate.c ---------------------------------------------------------------------- */
 

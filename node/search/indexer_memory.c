@@ -7,11 +7,25 @@
 #include "node/search/indexer_inner.h"
 #include "storage/store_past.h"
 
+#define EXEMPT_SHARE 16u
+
+/* An index that release 0.4 could have built counts as it did there. The rest comes out of the memory for buffers, so
+ * it is bounded. */
+uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexer_index *index)
+{
+    const struct search_index *contents = &index->contents;
+    if (indexer->counts_all) return search_index_size(contents);
+    const uint64_t size = search_index_size(contents) - search_vectors_size(contents);
+    const uint64_t exempt_max = contents->schema.version == SCHEMA_VERSION_1 ? size / EXEMPT_SHARE
+                                                                             : 0;
+    return size - (contents->extra_size < exempt_max ? contents->extra_size : exempt_max);
+}
+
 static bool has_memory(const struct indexer *indexer, const struct indexer_index *index,
                        uint64_t size)
 {
     const struct shard *shard = indexer->core->shard;
-    const uint64_t own = search_index_size(&index->contents);
+    const uint64_t own = indexer_counted_size(indexer, index);
     if (own > index->measured_size) size += own - index->measured_size;
     if (!indexer_is_optional(index)) {
         /* No writer has paid for the growth of a replacement, so it leaves most of the margin to the others. */
@@ -27,7 +41,8 @@ bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *ind
                         struct slice key)
 {
     if (has_memory(indexer, index, search_index_cost_max(&indexer->draft))) return true;
-    struct search_counted counted = {&indexer->counted_hashes, ++indexer->counted_seed, 0};
+    struct search_counted counted = {&indexer->counted_hashes, ++indexer->counted_seed, 0,
+                                     indexer->counts_all};
     const uint64_t cost = search_index_cost(&indexer->context, &index->contents, key,
                                             &indexer->draft, &counted);
     return cost + counted.size == 0 || has_memory(indexer, index, cost + counted.size);
@@ -107,11 +122,11 @@ static uint64_t measure(const struct indexer *indexer)
     memset(changes->database_sizes, 0, sizeof changes->database_sizes);
     INDEXER_EACH(index, &indexer->indexes)
     {
-        index->measured_size = search_index_size(&index->contents);
+        index->measured_size = indexer_counted_size(indexer, index);
         changes->database_sizes[index->stored] += index->measured_size;
         size += index->measured_size;
     }
-    INDEXER_EACH(index, &indexer->retired) retired_size += search_index_size(&index->contents);
+    INDEXER_EACH(index, &indexer->retired) retired_size += indexer_counted_size(indexer, index);
     store_set_derived_size(indexer->core->shard->store, size + retired_size);
     return retired_size;
 }

@@ -14,9 +14,15 @@
 #define POSTING_SIZE 9u /* With its share of the spare capacity. */
 #define ENTRY_OVERHEAD_SIZE 128u
 #define COUNTED_TERMS 65536u
-#define DIMENSIONS_PER_UNIT 256u
 #define NEW_TERM_UNITS (4u + STEMMER_UNITS)
 #define POINTER_SIZE sizeof(void *)
+
+/* A full node must be able to index its keys again after an upgrade, so these cannot grow. */
+STATIC_CHECK(sizeof(struct search_value) <= 24, "as in release 0.4");
+STATIC_CHECK(sizeof(struct search_occurrence) <= 16, "as in release 0.4");
+STATIC_CHECK(sizeof(struct search_term) <= 32, "as in release 0.4");
+STATIC_CHECK(sizeof(struct search_entry) <= 40, "as in release 0.4");
+STATIC_CHECK(sizeof(struct search_document) <= 56, "as in release 0.4, with a revision");
 
 /* mem_size() would depend on the allocator's history, and replicas should agree on when they are full. */
 static void *allocate(struct search_index *index, uint64_t size)
@@ -247,38 +253,19 @@ static void unlink_terms(const struct document_context *context, struct search_i
     }
 }
 
-static struct vector_table *vector_table_of(struct search_index *index, uint32_t number)
+uint64_t search_document_extra_size(const struct schema *schema,
+                                    const struct search_document *document)
 {
-    const struct schema *schema = &index->schema;
-    if (index->vectors != NULL) return &index->vectors[number];
-    index->vectors = mem_alloc(schema->field_count * sizeof *index->vectors);
-    for (uint32_t i = 0; i < schema->field_count; i++)
-        index->vectors[i] = vector_table_create(schema->fields[i].vector.dimensions,
-                                                schema->fields[i].is_hnsw);
-    return &index->vectors[number];
-}
-
-/* Inserts the vectors of @document into their tables, or removes them. */
-static void change_vectors(const struct document_context *context, struct search_index *index,
-                           struct search_document *document, bool inserts)
-{
-    for (uint32_t field = 0; field < index->schema.field_count; field++) {
-        if (index->schema.fields[field].kind != SCHEMA_VECTOR) continue;
-        struct vector_table *table = vector_table_of(index, field);
-        const uint64_t begin = (uint64_t)document->data_offset + document->values[field].offset;
-        for (uint64_t at = begin; at < begin + document->values[field].size;
-             at += vector_stored_size(table->dimensions)) {
-            struct stored_vector *vector = (void *)((uint8_t *)document + at);
-            uint64_t count = 1;
-            if (inserts) {
-                vector->offset = (uint32_t)at;
-                count = vector_table_insert(table, vector);
-            } else {
-                vector_table_remove(table, vector);
-            }
-            document_charge(context, count * (1 + table->dimensions / DIMENSIONS_PER_UNIT));
-        }
+    uint64_t size = sizeof document->revision;
+    for (uint32_t i = 0; i < schema->field_count; i++) {
+        const struct search_value *value = &document->values[i];
+        if (value->has_stop_words)
+            size += align_up(sizeof(uint32_t) + search_stop_words_of(document, i).size, 8);
+        if (schema->fields[i].kind == SCHEMA_VECTOR)
+            size += value->size / vector_stored_size(schema->fields[i].vector.dimensions) *
+                    sizeof(struct stored_vector);
     }
+    return size;
 }
 
 static struct search_document *create_document(struct search_index *index,
@@ -398,12 +385,12 @@ static uint64_t new_term_cost(const struct search_index *index, struct slice byt
 
 /* What a document with @head and @data_size bytes of data takes, apart from its key and its terms. */
 static uint64_t document_cost(const struct schema *schema, const struct search_document *head,
-                              uint64_t data_size)
+                              uint64_t data_size, bool includes_tables)
 {
     uint64_t cost = sizeof *head + schema->field_count * sizeof *head->values +
                     align_up(data_size, 8) +
                     head->occurrence_count * sizeof(struct search_occurrence);
-    for (uint32_t i = 0; i < schema->field_count; i++) {
+    for (uint32_t i = 0; includes_tables && i < schema->field_count; i++) {
         const uint32_t dimensions = schema->fields[i].vector.dimensions;
         if (schema->fields[i].kind == SCHEMA_VECTOR)
             cost += head->values[i].size / vector_stored_size(dimensions) *
@@ -430,7 +417,8 @@ uint64_t search_index_cost(const struct document_context *context, const struct 
 {
     const struct search_document *old = search_index_find(index, key);
     const uint8_t *terms = draft->terms.data;
-    uint64_t cost = document_cost(&index->schema, draft->head, draft->data.size);
+    uint64_t cost = document_cost(&index->schema, draft->head, draft->data.size,
+                                  counted->includes_tables);
     for (uint32_t i = 0; i < draft->head->occurrence_count; i++) {
         struct search_term *known = NULL;
         const struct slice bytes = next_term(&terms, &known);
@@ -442,8 +430,8 @@ uint64_t search_index_cost(const struct document_context *context, const struct 
             counted->size += new_term_cost(index, bytes);
     }
     if (old == NULL) return cost + ENTRY_OVERHEAD_SIZE + 2 * key.size;
-    const uint64_t freed = document_cost(&index->schema, old,
-                                         old->occurrences_offset - old->data_offset);
+    const uint64_t freed = document_cost(
+        &index->schema, old, old->occurrences_offset - old->data_offset, counted->includes_tables);
     return cost > freed ? cost - freed : 0;
 }
 
@@ -480,7 +468,8 @@ void search_index_put(const struct document_context *context, struct search_inde
         index->document_count++;
         index->word_count += document->word_count;
         link_terms(context, index, document, draft->terms.data);
-        change_vectors(context, index, document, true);
+        index->extra_size += search_document_extra_size(&index->schema, document);
+        search_vectors_add(context, index, document);
     }
     if (replaced != NULL) {
         CHECK(index->document_count > 0);
@@ -488,7 +477,8 @@ void search_index_put(const struct document_context *context, struct search_inde
         index->document_count--;
         index->word_count -= replaced->word_count;
         unlink_terms(context, index, replaced);
-        change_vectors(context, index, replaced, false);
+        search_vectors_remove(context, index, replaced);
+        index->extra_size -= search_document_extra_size(&index->schema, replaced);
         discount(index, size_of(replaced));
         index->replaced = NULL;
     }
@@ -500,18 +490,14 @@ void search_index_put(const struct document_context *context, struct search_inde
 
 uint64_t search_index_size(const struct search_index *index)
 {
-    uint64_t size = index->size + search_stems_size(&index->stems);
-    for (uint32_t i = 0; index->vectors != NULL && i < index->schema.field_count; i++)
-        size += vector_table_size(&index->vectors[i]);
-    return size + index->slot_capacity * sizeof *index->slots + index->entries.used * POINTER_SIZE +
+    return index->size + search_stems_size(&index->stems) + search_vectors_size(index) +
+           index->slot_capacity * sizeof *index->slots + index->entries.used * POINTER_SIZE +
            (index->terms != NULL ? keydir_used(index->terms) : 0);
 }
 
 bool search_index_free_some(struct search_index *index, uint64_t count)
 {
-    for (uint32_t i = 0; index->vectors != NULL && i < index->schema.field_count; i++) {
-        if (!vector_table_free_some(&index->vectors[i], count)) return false;
-    }
+    if (!search_vectors_drop(index, count)) return false;
     for (; count > 0 && index->slot_count > 0; count--) {
         const struct search_slot last = index->slots[index->slot_count - 1];
         if (last.document != NULL) release(index, last.document, size_of(last.document));
@@ -533,6 +519,6 @@ bool search_index_free_some(struct search_index *index, uint64_t count)
     if (index->next_term != NULL) return false;
     search_stems_close(&index->stems);
     mem_free(index->slots);
-    mem_free(index->vectors);
+    mem_free(index->vectors.tables);
     return true;
 }

@@ -15,7 +15,7 @@
 #include "storage/index/keydir.h"
 #include "node/search/search_history.h"
 #include "node/search/search_stems.h"
-#include "node/search/vector_table.h"
+#include "node/search/search_vectors.h"
 
 #define SEARCH_TERM_SIZE_MAX 1024u     /* The rest of a longer term is replaced by a hash. */
 #define SEARCH_OCCURRENCES_MAX 2000000 /* Of one document. */
@@ -44,13 +44,16 @@ struct search_term {
 
 /* What a document has of one field. */
 struct search_value {
-    uint64_t expiry_ms;    /* Of a hash field. */
-    uint64_t source_hash;  /* Of what it was extracted from. */
+    union {
+        uint64_t expiry_ms;   /* Of a hash field, if has_expiry. */
+        uint64_t source_hash; /* Otherwise: of what it was extracted from. */
+    };
     uint32_t first, count; /* Its occurrences. */
     /* Its data: each struct stored_vector, the first number, or the text by which it sorts. */
-    uint32_t offset;
+    uint32_t offset : 31;
+    uint32_t has_expiry : 1;
     uint32_t size : 29;
-    uint32_t has_stop_words : 1; /* A u32 size and a list (stop_words.h) follow its data. */
+    uint32_t has_stop_words : 1; /* A u32 size and a packed list (stop_words.h) follow its data. */
     uint32_t is_present : 1;
     uint32_t has_data : 1; /* False for long text, which is read from the key when it is needed. */
 };
@@ -97,7 +100,8 @@ struct search_draft {
 struct search_counted {
     struct buf *hashes;
     uint64_t seed;
-    uint64_t size; /* Grows by their cost. */
+    uint64_t size;        /* Grows by their cost. */
+    bool includes_tables; /* Vectors also cost their rows. */
 };
 
 /* Zero-initialized, apart from the first two fields. */
@@ -113,9 +117,10 @@ struct search_index {
     uint64_t queued_count, taken_count;  /* Since the start. */
     struct search_document *replaced;    /* While its postings are being removed. */
     const struct search_entry *changing; /* Its new document may be incomplete. */
-    struct vector_table *vectors;        /* One for each field; NULL: there never was a vector. */
+    struct search_vectors vectors;
     uint64_t document_count, failure_count, word_count, posting_count;
-    uint64_t size; /* Without the dictionary, the tables and the history. */
+    uint64_t size;       /* Without the dictionary, the tables and the history. */
+    uint64_t extra_size; /* The part of it from search_document_extra_size(). */
     struct search_history history;
     uint64_t revision; /* For the history: of the state that the indexer has read last. */
     /* The progress of search_index_free_some(). */
@@ -186,6 +191,10 @@ static inline struct slice search_stop_words_of(const struct search_document *do
     if (!document->values[field].has_stop_words) return slice_of(end, 0);
     return slice_of(end + sizeof(uint32_t), get_u32(end));
 }
+
+/* What @document takes beyond its size in release 0.4, at most: its revision, stop words and the headers of vectors. */
+uint64_t search_document_extra_size(const struct schema *schema,
+                                    const struct search_document *document);
 
 /* ---- changes --------------------------------------------------------------------------------- */
 

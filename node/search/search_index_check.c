@@ -4,8 +4,8 @@
 
 /* What the counters of an index must be. */
 struct totals {
-    uint64_t document_count, word_count, posting_count, vector_count;
-    uint64_t size;
+    uint64_t document_count, word_count, posting_count;
+    uint64_t size, extra_size;
 };
 
 /* ---- entries --------------------------------------------------------------------------------- */
@@ -84,25 +84,6 @@ static void check_values(const struct search_index *index, const struct search_d
     CHECK(count == document->occurrence_count);
 }
 
-/* KNN would miss a vector that has no row. Returns their number. */
-static uint64_t check_vectors(const struct search_index *index,
-                              const struct search_document *document)
-{
-    uint64_t count = 0;
-    for (uint32_t field = 0; field < index->schema.field_count; field++) {
-        if (index->schema.fields[field].kind != SCHEMA_VECTOR) continue;
-        const struct vector_table *table = &index->vectors[field];
-        const struct slice data = search_data_of(document, field);
-        for (uint64_t at = 0; at < data.size;
-             at += vector_stored_size(table->dimensions), count++) {
-            const struct stored_vector *vector = (const void *)(data.data + at);
-            CHECK(vector->row < table->row_count);
-            CHECK(vector_table_at(table, vector->row) == vector);
-        }
-    }
-    return count;
-}
-
 static void check_document(const struct search_index *index, const struct search_document *document,
                            struct totals *totals)
 {
@@ -119,7 +100,7 @@ static void check_document(const struct search_index *index, const struct search
         totals->posting_count++;
     }
 
-    totals->vector_count += check_vectors(index, document);
+    totals->extra_size += search_document_extra_size(&index->schema, document);
     totals->document_count++;
     totals->word_count += document->word_count;
     totals->size += SEARCH_ALLOCATION_SIZE + document->occurrences_offset + document->key_size +
@@ -171,12 +152,11 @@ void search_index_check(const struct search_index *index, bool is_being_changed)
     const uint64_t listed_count = check_terms(index, &totals);
     CHECK(listed_count == totals.posting_count);
     CHECK(index->posting_count == totals.posting_count);
-    for (uint32_t i = 0; index->vectors != NULL && i < index->schema.field_count; i++)
-        totals.vector_count -= index->vectors[i].row_count;
-    CHECK(totals.vector_count == 0);
+    search_vectors_check(index);
 
     /* Scores depend on these counts, and the memory limit on the size. An error in them would grow with each write. */
     CHECK(index->document_count == totals.document_count);
     CHECK(index->word_count == totals.word_count);
     CHECK(index->size == totals.size);
+    CHECK(index->extra_size == totals.extra_size);
 }

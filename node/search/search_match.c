@@ -222,7 +222,7 @@ static bool has_stop_words(struct search_match *match, const struct search_docum
                            const struct search_node *node)
 {
     if (!search_has_value(match->eval, document, node->field)) return false;
-    const struct slice text = search_stop_words_of(document, node->field);
+    const struct slice text = search_match_stop_words(match, document, node->field);
     for (uint64_t first = 0; first < stop_words_count(text); first++) {
         charge(match, 1 + stop_words_count(node->stop_words));
         if (stop_words_match_alone(text, node->stop_words, first)) return true;

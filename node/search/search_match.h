@@ -20,6 +20,10 @@ struct search_match {
     struct search_step *steps;       /* One for each node of the filter. */
     struct search_outcome *outcomes; /* Likewise, for the document under test. */
     struct buf *scratch;
+    /* The stop words that were unpacked last, and their source. A later document may reuse its address. */
+    struct buf *stop_words;
+    const struct search_value *unpacked_value;
+    uint64_t unpacked_revision;
     /* Set by the caller of search_match_find_candidates(): false if the search will skip @document. */
     bool (*is_visible)(const void *owner, const struct search_document *document);
     const void *owner;
@@ -67,7 +71,7 @@ static inline bool search_has_value(const struct eval *eval, const struct search
                                     uint32_t field)
 {
     const struct search_value *value = &document->values[field];
-    return value->is_present && !moment_passed(eval->gone, value->expiry_ms);
+    return value->is_present && !(value->has_expiry && moment_passed(eval->gone, value->expiry_ms));
 }
 static inline bool search_has_expired_fields(const struct eval *eval,
                                              const struct search_document *document)

@@ -74,6 +74,9 @@ struct search_walk {
     struct keydir_cursor cursor;
 };
 
+/* Returns the list (stop_words.h) of one @field, which is valid until the next call. */
+struct slice search_match_stop_words(struct search_match *match,
+                                     const struct search_document *document, uint32_t field);
 /* Sets the terms and the estimate of the step @at. */
 void search_match_bind(struct search_match *match, uint32_t at);
 /* Returns the next term of the dictionary that the range @node matches, or NULL. */

@@ -256,9 +256,26 @@ static bool starts_phrase(struct search_match *match, const struct search_docume
                 : term != match->steps[at].terms[i].term)
             return false;
     }
+    if (node->stop_words.size == 0) return true;
     charge(match, stop_words_count(node->stop_words));
-    return stop_words_match_phrase(search_stop_words_of(document, node->field), node->stop_words,
-                                   place);
+    return stop_words_match_phrase(search_match_stop_words(match, document, node->field),
+                                   node->stop_words, place);
+}
+
+struct slice search_match_stop_words(struct search_match *match,
+                                     const struct search_document *document, uint32_t field)
+{
+    if (match->stop_words == NULL) match->stop_words = task_buf(match->eval);
+    if (match->unpacked_value != &document->values[field] ||
+        match->unpacked_revision != document->revision) {
+        const struct slice packed = search_stop_words_of(document, field);
+        match->unpacked_value = &document->values[field];
+        match->unpacked_revision = document->revision;
+        match->stop_words->size = 0;
+        stop_words_unpack(packed, match->index->schema.stop_word_count, match->stop_words);
+        charge(match, packed.size);
+    }
+    return buf_slice(match->stop_words);
 }
 
 uint32_t search_match_forms_at(struct search_match *match, const struct search_document *document,

@@ -231,7 +231,7 @@ static const struct search_node *find_required_range(const struct search_query *
 static struct scan open_scan(struct search_match *match, uint32_t field, const float *vector,
                              struct buf *documents)
 {
-    const struct vector_table *table = &match->index->vectors[field];
+    const struct vector_table *table = &match->index->vectors.tables[field];
     struct quantized *quantized = task_alloc(match->eval, quantize_size(table->dimensions));
     quantize_scalar(vector, table->dimensions, quantized);
     return (struct scan){.match = match,
@@ -264,7 +264,9 @@ bool search_nearest_collect(struct search_match *match, uint64_t estimate, struc
 {
     const struct search_query *query = match->query;
     const struct search_index *index = match->index;
-    if (index->vectors == NULL || estimate <= index->document_count / FILTER_SHARE) return false;
+    if (index->vectors.tables == NULL || index->vectors.state != SEARCH_VECTORS_COMPLETE ||
+        estimate <= index->document_count / FILTER_SHARE)
+        return false;
 
     const struct search_node *range = find_required_range(query);
     if (range != NULL) {

@@ -21,6 +21,32 @@ void stop_words_append(struct buf *list, uint32_t position, uint32_t number)
     buf_u32(list, position << NUMBER_BITS | number);
 }
 
+void stop_words_pack(struct buf *packed, uint32_t word_count, uint32_t distance, uint32_t number)
+{
+    CHECK(distance <= POSITION_MAX);
+    CHECK(number < word_count);
+    uint32_t code = distance * word_count + number;
+    for (; code >= 0x80; code >>= 7) buf_u8(packed, (uint8_t)(code | 0x80));
+    buf_u8(packed, (uint8_t)code);
+}
+
+void stop_words_unpack(struct slice packed, uint32_t word_count, struct buf *list)
+{
+    uint64_t position = 0;
+    uint32_t code = 0;
+    uint32_t shift = 0;
+    for (uint64_t at = 0; at < packed.size && word_count > 0 && shift < 32; at++) {
+        code |= (packed.data[at] & 0x7Fu) << shift;
+        shift += 7;
+        if (packed.data[at] >= 0x80) continue;
+
+        position += code / word_count;
+        if (position > POSITION_MAX) return;
+        stop_words_append(list, (uint32_t)position, code % word_count);
+        code = shift = 0;
+    }
+}
+
 /* The number of stop words before the occurrence at @position. */
 static uint64_t count_before(struct slice list, uint32_t position)
 {

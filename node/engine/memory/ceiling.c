@@ -236,6 +236,18 @@ const uint64_t *ceiling_apply_size(const struct shard *shard)
     return ceiling != NULL ? &ceiling->replicas[shard->id].apply_size : NULL;
 }
 
+uint64_t ceiling_note_uncounted(const struct shard *shard, uint64_t size)
+{
+    struct ceiling *ceiling = ceiling_of(shard->core);
+    if (ceiling == NULL) return size;
+    ceiling->replicas[shard->id].uncounted_size = size;
+    if (!shard->is_sharded) return size;
+
+    uint64_t sum = 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) sum += ceiling->replicas[id].uncounted_size;
+    return sum;
+}
+
 bool ceiling_holds_back(const struct shard *shard)
 {
     const struct ceiling *ceiling = ceiling_of(shard->core);
@@ -334,6 +346,7 @@ void ceiling_expect(struct ceiling *ceiling, uint32_t id)
 void ceiling_release(struct ceiling *ceiling, uint32_t id)
 {
     ceiling->sizes[id] = 0;
+    ceiling->replicas[id].uncounted_size = 0;
     ceiling->replicas[id].lag_ms = 0;
     ceiling->replicas[id].pause = CEILING_APPLYING;
 }

@@ -34,6 +34,7 @@ enum ceiling_stop {
 struct ceiling_replica {
     /* Written by the replica's core while it runs, and otherwise by core 0. */
     _Atomic uint64_t lag_ms; /* While it catches up: higher if its state is older. Otherwise 0. */
+    _Atomic uint64_t uncounted_size; /* See ceiling_note_uncounted(). */
     _Atomic bool is_voter;
     _Atomic uint8_t pause; /* enum ceiling_pause */
     /* Written by whoever stops it. */
@@ -74,6 +75,8 @@ enum err ceiling_end_load(struct shard *shard, const struct store_startup *start
 const uint64_t *ceiling_apply_size(const struct shard *shard);
 /* Call every 50 ms. ERR_TOO_BIG: shard 0 does not fit, and neither a pause nor a stop would help. */
 enum err ceiling_tick(struct shard *shard, char *message);
+/* Reports the @size that this replica's search indexes take beyond what counts. Returns the sum for the node. */
+uint64_t ceiling_note_uncounted(const struct shard *shard, uint64_t size);
 /* True if the replica is paused or about to be stopped, so that nobody should count on it. */
 bool ceiling_holds_back(const struct shard *shard);
 /* True if the replica has failed in a way that must not end the process. */
