@@ -206,6 +206,19 @@ static bool may_vote(const struct core *core, const struct vitals_member *member
     return memory_own_size(shard) <= limit + limit / 4;
 }
 
+/* Returns 0 if no member has reported its free disk space. */
+static uint64_t least_disk_space(const struct core *core)
+{
+    uint64_t size = VITALS_UNKNOWN;
+    for (uint32_t i = 0; i <= core->peers->count; i++) {
+        const struct vitals_member *member =
+            &core->vitals->members[i < core->peers->count ? i : VITALS_SELF];
+        const uint64_t free_size = member->report.numbers.disk_free_size;
+        if (member->id != 0 && member->heard_ms != 0 && free_size < size) size = free_size;
+    }
+    return size == 0 ? 1 : or_zero(size);
+}
+
 /* A voter that is down keeps its last report, so the data still fits when it returns. */
 static void find_least_memory(struct core *core)
 {
@@ -221,6 +234,7 @@ static void find_least_memory(struct core *core)
     }
     find_fullest_member(core, config_index_limit(size));
     memory_set_least(core->shard, id, size);
+    core->shard->memory.conversions.disk_free_size = least_disk_space(core);
 }
 
 /* Leaders on other nodes need the size of this node's other shards more often as the node fills up. */

@@ -623,7 +623,8 @@ void indexer_tick(struct core *core)
 
     /* Other keys, other shards and the limit change the free memory without any work for the indexer. */
     const bool counted_all = indexer->counts_all;
-    indexer->counts_all = cluster_version_assumed(core->shard) == WIRE_LEVEL_CHUNKS;
+    indexer->counts_all = cluster_version_active(core->shard) == WIRE_LEVEL_CHUNKS &&
+                          cluster_version_prefers_8(core->shard);
     store_changes(core->shard->store)->is_due |= indexer_fit_vectors(indexer) ||
                                                  indexer->counts_all != counted_all;
     store_changes(core->shard->store)->is_due |= indexer->writer.stage != CHECKPOINT_IDLE;

@@ -96,6 +96,15 @@ struct element *collection_embedded_extend(struct collection *collection)
     return &collection->elements[count];
 }
 
+/* True if @collection was opened flat, and has no room for subkeys. Each insert then moves many elements. */
+static NOINLINE bool stays_flat(const struct collection *collection)
+{
+    if (collection->flat == NULL || !collection_flat_must_stay(collection)) return false;
+    collection->eval->task->units -= (int64_t)(collection->metadata.count /
+                                               METADATA_EMBEDDED_COUNT_MAX);
+    return true;
+}
+
 void collection_embedded_insert(struct collection *collection, uint64_t rank,
                                 const struct element *element)
 {
@@ -106,7 +115,8 @@ void collection_embedded_insert(struct collection *collection, uint64_t rank,
     memmove(at + 1, at, (count - rank) * sizeof *at);
     *at = *element;
     collection->size += metadata_element_size(collection->type, element);
-    if (collection_is_oversized(collection) || element->expiry_ms != 0) {
+    if ((collection_is_oversized(collection) && !stays_flat(collection)) ||
+        element->expiry_ms != 0) {
         collection_embedded_convert(collection);
         return;
     }

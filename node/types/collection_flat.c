@@ -6,6 +6,7 @@
  *
  * A flat collection is read in place. A change loads it into that array, and usually converts it to subkeys, so that
  * later changes log only their own elements. */
+#include "node/engine/cluster_options.h"
 #include "node/engine/cluster_version.h"
 #include "node/types/collection_inner.h"
 #include "node/types/names.h"
@@ -137,13 +138,27 @@ NOINLINE bool collection_flat_stage(struct collection *result, const struct elem
 
 bool collection_flat_must_stay(const struct collection *collection)
 {
-    const struct shard *shard = collection->eval->shard;
-    /* A member of a sorted set has two subkeys. */
-    const uint64_t size = 2 * (collection->size + collection->metadata.count *
-                                                      (GROWTH_KEY_SIZE + ELEMENT_PREFIX_SIZE));
-    if (replica_nospace(shard->replica) || eviction_is_full(&shard->eviction, collection->database))
-        return true;
-    return shard->measures_growth && !memory_admits(shard, MEMORY_WRITE, size);
+    struct shard *shard = collection->eval->shard;
+    const uint64_t count = collection->metadata.count;
+    /* A member of a sorted set has two subkeys, and an entry of a list has a position. */
+    const uint64_t copies = collection->type == KEY_ZSET ? 2 : 1;
+    const uint64_t size = copies *
+                          (collection->size + count * (ELEMENT_PREFIX_SIZE + sizeof(uint64_t)));
+    const struct conversion_cost cost = {size - collection->size,
+                                         size + copies * count * GROWTH_KEY_SIZE};
+    if (count > FLAT_COUNT_MAX || collection->size > FLAT_SIZE_MAX) return false;
+    return replica_nospace(shard->replica) ||
+           !conversion_admit(shard, collection->database, CONVERSION_HEADROOM, cost);
+}
+
+/* Subkeys compress long elements, which a flat collection does not. */
+static bool may_exceed_subkeys(const struct collection *collection)
+{
+    const uint64_t above = collection->eval->shard->config->compress_above_size;
+    for (uint64_t i = 0; above != 0 && i < collection->metadata.count; i++) {
+        if (metadata_element_size(collection->type, &collection->elements[i]) > above) return true;
+    }
+    return false;
 }
 
 static bool should_flatten(const struct collection *collection)
@@ -154,6 +169,8 @@ static bool should_flatten(const struct collection *collection)
         !collection_flat_must_stay(collection))
         return false;
     if (!cluster_version_prefers_8(eval->shard)) return false;
+    if (cluster_options_is_layout_compact(eval->shard) && may_exceed_subkeys(collection))
+        return false;
     /* The first change should be able to convert it without a job. */
     return 2 * count < task_effects_max(eval) &&
            cluster_version_use(eval->shard, WIRE_LEVEL_CHUNKS);

@@ -4,7 +4,7 @@
 #include "node/engine/eval_chunks.h"
 #include "node/types/bitmap.h"
 #include "node/types/collection_inner.h"
-#include "storage/format/compress.h"
+#include "node/types/string_form.h"
 
 #define SLOTS_MIN 32u /* Enough for all chunks of a HyperLogLog. */
 #define SLOTS_PER_COLLISION 32u
@@ -12,7 +12,6 @@
 #define STEP_SIZE                                                                                  \
     (256u * KIB) /* Bytes of a plain string or a hole that are handled without a pause. */
 #define CHUNK_WRITE_UNITS 8u
-#define SPARSE_BYTES_PER_BIT 16u /* A chunk with fewer ones is compressed, which is then fast. */
 
 /* A copy of one chunk, so that a command need not log it again for each change. */
 struct chunk_buffer {
@@ -31,6 +30,7 @@ struct string_key {
 
     /* Of a plain string: a copy in task memory; NULL: the stored value is read in place. */
     uint8_t *plain;
+    uint64_t stored_size; /* When it was opened. */
 
     /* Of a chunked string. */
     struct collection *chunks;
@@ -137,12 +137,6 @@ static void copy_range(const struct collection *chunks, uint64_t offset, uint64_
     task_release_values(chunks->eval);
 }
 
-static bool is_sparse(struct slice value)
-{
-    return value.size > VALUE_INLINE_MAX &&
-           bitmap_count(value.data, 0, 8 * value.size) < value.size / SPARSE_BYTES_PER_BIT;
-}
-
 /* Stores @value as the chunk @number. An empty one becomes a hole, unless the string has no other. */
 static void store_chunk(struct collection *chunks, uint64_t number, struct slice value)
 {
@@ -160,9 +154,10 @@ static void store_chunk(struct collection *chunks, uint64_t number, struct slice
     }
 
     metadata->count++;
-    shard->packed.size = 0;
-    if (shard->config->compress_above_size != 0 && is_sparse(value) &&
-        compress_pack(value, &shard->packed)) {
+    const bool is_compressed = string_form_compress_chunk(shard, value);
+    if (!chunks->is_created)
+        string_form_note_chunk(shard, &before, is_compressed ? shard->packed.size : value.size);
+    if (is_compressed) {
         collection_subkeys_put_compressed(chunks, buf_slice(&shard->packed), &before.previous);
     } else {
         collection_subkeys_put(chunks, value, 0, &before.previous);
@@ -274,6 +269,7 @@ struct string_key *string_key_open(struct eval *eval, struct slice key)
     struct slice value = {0};
     for (;; task_await(eval)) {
         *item = eval_peek(eval, key);
+        string->stored_size = string_form_stored_size(item);
         if (!item->exists || item->type != KEY_STRING || try_load(string, item, &value)) break;
     }
 
@@ -430,25 +426,33 @@ bool string_key_bit_count(const struct string_key *string, uint64_t *count)
 
 /* ---- changing --------------------------------------------------------------------------------- */
 
-/* A write that would succeed on the plain string must not fail because its chunks fill the index. */
-static bool has_room_to_convert(const struct string_key *string, uint64_t chunk_size)
-{
-    const struct shard *shard = string->eval->shard;
-    const uint64_t size = string->size / chunk_size * (GROWTH_KEY_SIZE + STRING_CHUNK_KEY_SIZE);
-    return size == 0 || eviction_frees_index(&shard->eviction) ||
-           memory_admits(shard, MEMORY_BULK, size);
-}
+/* What writes a plain string. */
+enum writer { PARTIAL_CHANGE, SPARSE_RESULT, DENSE_RESULT };
 
-/* Makes a plain string writable at @size bytes. This is the only place that chooses the representation. */
-static void prepare_plain(struct string_key *string, uint64_t size, bool prefers_chunks)
+static bool wants_chunks(struct string_key *string, uint64_t size, enum writer writer)
 {
     struct eval *eval = string->eval;
     const uint64_t chunk_size = eval->shard->config->string_chunk_size;
-    const bool wants_chunks = chunk_size != 0 && (size > eval_value_max(eval) ||
-                                                  (prefers_chunks && size > 2 * chunk_size &&
-                                                   cluster_version_prefers_8(eval->shard) &&
-                                                   has_room_to_convert(string, chunk_size)));
-    if (!wants_chunks || !cluster_version_use(eval->shard, WIRE_LEVEL_CHUNKS)) {
+    if (chunk_size == 0) return false;
+    if (size > eval_value_max(eval)) return true;
+    if (writer == DENSE_RESULT || size <= 2 * chunk_size || !cluster_version_prefers_8(eval->shard))
+        return false;
+
+    const struct string_form_plain plain = {
+        .bytes = string->size > 0 ? slice_of(plain_bytes(string), string->size) : slice_text(""),
+        .stored_size = string->stored_size,
+        .new_size = size,
+        .is_result = writer != PARTIAL_CHANGE};
+    return string_form_admits_chunks(eval, &plain);
+}
+
+/* Makes a plain string writable at @size bytes. */
+static void prepare_plain(struct string_key *string, uint64_t size, enum writer writer)
+{
+    struct eval *eval = string->eval;
+    const uint64_t chunk_size = eval->shard->config->string_chunk_size;
+    if (!wants_chunks(string, size, writer) ||
+        !cluster_version_use(eval->shard, WIRE_LEVEL_CHUNKS)) {
         if (size > string->size && size > eval_value_max(eval) && chunk_size != 0)
             task_fail(eval, "TOOBIG a string can exceed max-value only from cluster version 8 "
                             "on: " CLUSTER_VERSION_ADVICE);
@@ -457,6 +461,7 @@ static void prepare_plain(struct string_key *string, uint64_t size, bool prefers
         return;
     }
 
+    CHECK(chunk_size > 0);
     /* A long conversion becomes a job before it has done any work. */
     if (eval->job == NULL && eval->write_set == NULL)
         task_work(eval, string->size / chunk_size * CHUNK_WRITE_UNITS);
@@ -469,12 +474,30 @@ static void prepare_plain(struct string_key *string, uint64_t size, bool prefers
     write_chunks(string, 0, old);
 }
 
+/* Makes a chunked string a plain one of @size bytes. Its commit leaves the chunks to the garbage collector. */
+static void make_plain(struct string_key *string, uint64_t size)
+{
+    string->plain = task_alloc(string->eval, size + 1);
+    for (uint64_t at = 0; at < string->size; at += STEP_SIZE) {
+        const uint64_t end = smaller(at + STEP_SIZE, string->size);
+        task_work(string->eval, (end - at) / WORK_VECTOR_BYTES_PER_UNIT);
+        copy_range(string->chunks, at, end, string->plain + at);
+    }
+    memset(string->plain + string->size, 0, size - string->size);
+    string->size = size;
+    string->chunks = NULL;
+}
+
 static void prepare(struct string_key *string, uint64_t size)
 {
     CHECK(!string->is_changed);
     string->is_changed = true;
     if (string->chunks == NULL) {
-        prepare_plain(string, size, true);
+        prepare_plain(string, size, PARTIAL_CHANGE);
+        return;
+    }
+    if (!string_form_keeps_chunks(string->eval, &string->chunks->metadata, size)) {
+        make_plain(string, size);
         return;
     }
 
@@ -499,7 +522,7 @@ struct string_key *string_key_create(struct eval *eval, struct slice key, uint64
     check_size(eval, size);
     string->item.expiry_ms = expiry_ms;
     string->is_changed = true;
-    prepare_plain(string, size, prefers_chunks);
+    prepare_plain(string, size, prefers_chunks ? SPARSE_RESULT : DENSE_RESULT);
     return string;
 }
 

@@ -2,7 +2,7 @@
  *
  * A string is either plain, which is one value, or chunked (storage/format/string_chunk.h). This module hides the
  * difference, and alone creates chunked strings. It converts a plain one at the first change after which that is longer
- * than two chunks (the option string-chunk-size), if all members support chunks.
+ * than two chunks (the option string-chunk-size), if all members support chunks and string_form.h finds room.
  *
  * The caller is a task (node/engine/jobs/task.h), and any function may pause or end it. A task changes at most one
  * string: it calls string_key_grow() or string_key_create(), then writes, and calls string_key_commit() last. */

@@ -9,6 +9,8 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/types/collection.h"
 #include "node/types/json_key.h"
+#include "node/types/string_form.h"
+#include "storage/format/string_chunk.h"
 #include "node/types/type.h"
 
 void cmd_del(struct eval *eval)
@@ -146,6 +148,18 @@ static void transfer_collection(struct eval *eval, struct collection *from,
     if (leaves) collection_delete(from);
 }
 
+/* True if @from is a chunked string, and the target has no room for a copy of its chunks. */
+static bool becomes_plain(struct eval *eval, const struct item *from, const struct target *target)
+{
+    struct metadata metadata;
+    if (from->type != KEY_CHUNKED_STRING ||
+        (target->from_event != EVENT_NONE && target->database == eval->database) ||
+        ownership_is_foreign(eval->shard, target->database, target->key))
+        return false;
+    return from->has_value && string_chunk_metadata(from->value, &metadata) &&
+           !string_form_copies_chunks(eval, &metadata, target->database);
+}
+
 static enum transfer transfer(struct eval *eval, const struct target *target)
 {
     const uint8_t own = eval->database;
@@ -157,7 +171,7 @@ static enum transfer transfer(struct eval *eval, const struct target *target)
     if (!from.exists) return TRANSFER_NO_SOURCE;
     if (to.exists && !target->replaces) return TRANSFER_TAKEN;
     if (target->database == own && slice_equal(target->key, eval->args[1])) return TRANSFER_DONE;
-    if (from.type == KEY_STRING) {
+    if (from.type == KEY_STRING || becomes_plain(eval, &from, target)) {
         transfer_string(eval, &from, &to, target);
         return TRANSFER_DONE;
     }

@@ -5,6 +5,7 @@
 #include <setjmp.h>
 
 #include "node/engine/jobs/task.h"
+#include "node/engine/memory/conversion.h"
 #include "node/server/util/arena.h"
 
 enum task_end {
@@ -23,7 +24,8 @@ struct task {
     struct eval_mark mark; /* The state at the task's last pause. */
     int64_t units;         /* Work left until the next pause. */
     uint64_t reply_begin;
-    uint64_t deadline_ms; /* See task_set_timeout(). */
+    uint64_t deadline_ms;             /* See task_set_timeout(). */
+    struct conversion_cost converted; /* Of a job: see conversion_reserve(). */
     bool uses_delta;
     bool is_committed; /* Its write set is committed, even if the reply is an error. */
     enum task_end end;

@@ -278,6 +278,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     /* It has held an assembled string. */
     if (shard->unpacked.capacity > 2 * FETCH_UNPACK_NOW_MAX) buf_close(&shard->unpacked);
     if (store_hint_backlog_size(shard->store) > memory->log_buffer_size) memory->watch_size = 0;
+    conversion_tick(shard);
     shard_log_index(shard);
     const bool is_tight = index->allocated_size + memory_other_size(shard) >
                               memory->index_size_max / 2 &&

@@ -8,6 +8,7 @@
 #define KV_ENGINE_MEMORY_MEMORY_H
 
 #include "node/engine/batch/fetch.h"
+#include "node/engine/memory/conversion.h"
 #include "node/server/config/config_memory.h"
 #include "raft/peer.h"
 #include "storage/store_memory.h"
@@ -64,6 +65,7 @@ struct memory {
     struct store_defrag defrag;
     uint64_t defrag_ms;    /* No pass starts before this time. */
     uint64_t defrag_index; /* The applied index when the last pass began. */
+    struct conversions conversions;
 };
 
 /* For store_config.tail_size. */

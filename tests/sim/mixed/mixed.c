@@ -185,6 +185,11 @@ static void set_up_cluster(struct mixed *mixed)
         (void)set_up(mixed, &line);
         mixed->sim->counts.mixed_commands[command_find(slice_text("kv.budget")) - command_at(0)]++;
     }
+    /* Under a limit, strings then change their form in both directions. */
+    if (mixed->sim->options.seed % 5 == 4) {
+        buf_text(&line, "CONFIG SET data-layout compact");
+        (void)set_up(mixed, &line);
+    }
     for (uint32_t i = 0; i < 2 * MIXED_DATABASES && (features->families >> FAMILY_SEARCH & 1);
          i++) {
         buf_printf(&line, "CLIENT REPLY SKIP\r\nSELECT %u\r\n", i / 2);
