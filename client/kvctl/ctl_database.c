@@ -10,7 +10,7 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/engine/memory/budget.h"
+#include "node/engine/memory/budget_reach.h"
 
 static void put_list_json(const struct ctl *ctl, const struct kv_reply *reply, const json_t *list)
 {
@@ -75,20 +75,20 @@ enum ctl_exit ctl_database_list(struct ctl *ctl, const struct ctl_args *args)
     return err == KV_OK ? CTL_DONE : ctl_failed(ctl, err);
 }
 
-/* Returns why the arguments of "database set" are invalid, or NULL. */
-static const char *usage_error(struct kv_bytes database, struct kv_bytes size,
-                               struct kv_bytes policy)
+/* Applies the arguments of "database set" to @budget. Returns why they are invalid, or NULL. */
+static const char *read_settings(const struct ctl_args *args, struct budget *budget)
 {
-    struct budget quota;
+    const struct kv_bytes size = args->options[CTL_MAX_BYTES];
+    const struct kv_bytes policy = args->options[CTL_POLICY];
     int64_t number = 0;
-    if (!ctl_number(database, 0, SPACE_DATABASES - 1, &number))
+    if (!ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &number))
         return "DB must be a number from 0 to 15";
     if (size.data == NULL && policy.data == NULL)
         return "database set needs --max-bytes, --policy or both";
-    if (size.data != NULL && !budget_parse_size(slice_of(size.data, size.size), &quota.size_max))
+    if (size.data != NULL && !budget_parse_size(slice_of(size.data, size.size), &budget->size_max))
         return "--max-bytes takes a size such as 512mb, or 0 for no budget";
     if (policy.data != NULL &&
-        !budget_parse_policy(slice_of(policy.data, policy.size), &quota.policy))
+        !budget_parse_policy(slice_of(policy.data, policy.size), &budget->policy))
         return "--policy takes noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
                "volatile-lfu, volatile-random, volatile-ttl or default";
     return NULL;
@@ -119,14 +119,89 @@ static void put_set(const struct ctl *ctl, const json_t *problems, bool is_dry_r
     ctl_json_end_line();
 }
 
-/* Evicting down to a budget is what the command asks for, so it needs no confirmation. Release 0.4 and users without
- * KV.SHARD get no warning, and no dry run. */
+static void add_problem(json_t *problems, const char *severity, const char *message)
+{
+    /* This fails only without memory. */
+    (void)json_array_append_new(problems, json_pack("{ssssss}", "severity", severity, "code",
+                                                    "budget", "message", message));
+}
+
+/* True if the settings in @args may evict keys, by the @reply to KV.DATABASES. That does not say which keys expire, or
+ * how they are spread over the shards. */
+static bool may_evict(const struct ctl_args *args, const struct kv_reply *reply)
+{
+    const struct kv_reply *databases = ctl_field(reply, "databases");
+    const struct kv_reply *database = NULL;
+    uint64_t total_size = 0;
+    int64_t number = 0;
+    (void)ctl_number(args->words[0], 0, SPACE_DATABASES - 1, &number); /* It is valid. */
+    for (size_t i = 0; i < ctl_count_of(databases, SPACE_DATABASES); i++) {
+        total_size += ctl_field_number(&databases->items[i], "bytes");
+        if (ctl_field_number(&databases->items[i], "db") == (uint64_t)number)
+            database = &databases->items[i];
+    }
+    if (database == NULL || ctl_field_number(database, "keys") == 0) return false;
+
+    struct budget before = {.size_max = ctl_field_number(database, "max_bytes")};
+    if (!budget_parse_policy(slice_text(ctl_field_text(database, "policy")), &before.policy))
+        return true;
+    struct budget after = before;
+    (void)read_settings(args, &after); /* They are valid. */
+    if (after.policy == BUDGET_NOEVICTION) return false;
+
+    const uint64_t maxmemory = ctl_field_number(reply, "maxmemory");
+    const bool exceeds = after.size_max != 0 &&
+                         ctl_field_number(database, "bytes") > after.size_max;
+    if (budget_reach_of(after.policy) > budget_reach_of(before.policy))
+        return exceeds || (maxmemory != 0 && total_size > maxmemory);
+    return exceeds && budget_is_lower(after.size_max, before.size_max);
+}
+
+/* True if the command has failed because the user may not run it, or the leader is too old. */
+static bool is_unavailable(const struct ctl *ctl, enum kv_err err)
+{
+    const char *message = kv_message(ctl->kv);
+    return err == KV_ERR_FAILED &&
+           (strncmp(message, "NOPERM", 6) == 0 || strncmp(message, "ERR", 3) == 0);
+}
+
+/* Adds the problems of the plan in @words to @problems. Leaders up to release 0.5 do not say whether keys are lost, and
+ * not every user may run KV.SHARD, so kvctl then estimates that. */
+static enum kv_err check(struct ctl *ctl, const struct ctl_args *args, const struct kv_bytes *words,
+                         size_t count, json_t *problems)
+{
+    const struct kv_reply *reply = NULL;
+    char code[CTL_CODE_SIZE];
+    enum kv_err err = kv_command(ctl->kv, KV_READ, words, count, &reply);
+    if (ctl_problems_need_confirmation(ctl, err)) {
+        add_problem(problems, "harmful", ctl_parse_rejection(kv_message(ctl->kv), code));
+        return KV_OK;
+    }
+    if (err != KV_OK && (ctl_is_given(args, CTL_DRY_RUN) || !is_unavailable(ctl, err))) return err;
+
+    json_t *plan = err == KV_OK ? ctl_shard_parse(reply) : NULL;
+    const bool is_judged = json_object_get(plan, "evicts") != NULL;
+    (void)json_array_extend(problems, json_object_get(plan, "problems")); /* There may be none. */
+    json_decref(plan);
+    if (is_judged) return KV_OK;
+
+    err = ctl_query(ctl->kv, "KV.DATABASES", NULL, &reply);
+    if (err == KV_OK && may_evict(args, reply))
+        add_problem(problems, "harmful",
+                    "the data exceeds the budget or maxmemory, so these settings can evict keys");
+    if (!is_unavailable(ctl, err)) return err;
+    add_problem(problems, "warning",
+                "it is unknown whether these settings evict keys: the check needs KV.SHARD PLAN or "
+                "KV.DATABASES");
+    return KV_OK;
+}
+
 enum ctl_exit ctl_database_set(struct ctl *ctl, const struct ctl_args *args)
 {
     const struct kv_bytes size = args->options[CTL_MAX_BYTES];
     const struct kv_bytes policy = args->options[CTL_POLICY];
     const bool is_dry_run = ctl_is_given(args, CTL_DRY_RUN);
-    const char *error = usage_error(args->words[0], size, policy);
+    const char *error = read_settings(args, &(struct budget){0});
     if (error != NULL) return ctl_complain(ctl, CTL_USAGE, "usage", "%s", error);
     struct kv_bytes words[8] = {kv_text("KV.SHARD"), kv_text("PLAN"), kv_text("BUDGET"),
                                 args->words[0]};
@@ -140,18 +215,25 @@ enum ctl_exit ctl_database_set(struct ctl *ctl, const struct ctl_args *args)
         words[count++] = policy;
     }
 
-    const struct kv_reply *reply = NULL;
-    enum kv_err err = kv_command(ctl->kv, KV_READ, words, count, &reply);
-    if (is_dry_run && err == KV_ERR_FAILED && strncmp(kv_message(ctl->kv), "ERR syntax", 10) == 0)
-        return ctl_complain(ctl, CTL_REFUSED, "too_old",
+    json_t *problems = json_array();
+    enum ctl_exit exit = CTL_DONE;
+    enum kv_err err = check(ctl, args, words, count, problems);
+    if (is_dry_run && err == KV_ERR_FAILED && strncmp(kv_message(ctl->kv), "ERR syntax", 10) == 0) {
+        exit = ctl_complain(ctl, CTL_REFUSED, "too_old",
                             "the leader's version cannot check these settings: upgrade it");
-    json_t *plan = err == KV_OK ? ctl_shard_parse(reply) : NULL;
-    const json_t *problems = json_object_get(plan, "problems");
-    ctl_problems_warn(ctl, problems);
+    } else if (err != KV_OK) {
+        exit = ctl_failed(ctl, err);
+    } else if (!is_dry_run && ctl_problems_are_harmful(problems)) {
+        exit = ctl_problems_confirm(ctl, ctl_is_given(args, CTL_YES), problems);
+    }
 
-    words[2] = kv_text("KV.BUDGET");
-    if (!is_dry_run) err = apply(ctl, words + 2, count - 2);
-    if (err == KV_OK) put_set(ctl, problems, is_dry_run);
-    json_decref(plan);
-    return err == KV_OK ? CTL_DONE : ctl_failed(ctl, err);
+    if (exit == CTL_DONE) {
+        ctl_problems_warn(ctl, problems);
+        words[2] = kv_text("KV.BUDGET");
+        if (!is_dry_run) err = apply(ctl, words + 2, count - 2);
+        if (err != KV_OK) exit = ctl_failed(ctl, err);
+    }
+    if (exit == CTL_DONE) put_set(ctl, problems, is_dry_run);
+    json_decref(problems);
+    return exit;
 }

@@ -35,6 +35,13 @@ static bool is_harmful(const json_t *problem)
     return streq(ctl_shard_text(problem, "severity"), "harmful");
 }
 
+bool ctl_problems_are_harmful(const json_t *problems)
+{
+    for (size_t i = 0; i < json_array_size(problems); i++)
+        if (is_harmful(json_array_get(problems, i))) return true;
+    return false;
+}
+
 /* Server text is untrusted: control bytes must not reach the terminal. */
 static void append_message(const json_t *problem, struct buf *text)
 {

@@ -13,6 +13,8 @@ struct json_t;
 bool ctl_problems_need_confirmation(const struct ctl *ctl, enum kv_err err);
 /* Gives the list of the problems that follow the first line of the @message of a reply to KV.MEMBER. */
 struct json_t *ctl_problems_parse(const char *message);
+/* True if one of the @problems needs confirmation. */
+bool ctl_problems_are_harmful(const struct json_t *problems);
 /* Prints each of the @problems as a warning on standard error. */
 void ctl_problems_warn(const struct ctl *ctl, const struct json_t *problems);
 /* As ctl_confirm(), for the harmful ones among the @problems. JSON output lists all of them if it fails. */

@@ -204,14 +204,15 @@ class Data(Case):
             node = cluster.nodes[0]
             fill(node, 200)
             over_budget = {("warning", "budget")}
-            self.assertEqual(over_budget, self.problems(cluster, "database set 0 --max-bytes 100kb --policy allkeys-lru --dry-run"))
+            self.assertEqual({("harmful", "budget")}, self.problems(cluster, "database set 0 --max-bytes 100kb --policy allkeys-lru --dry-run"))
             self.assertEqual(over_budget, self.problems(cluster, "database set 0 --max-bytes 100kb"))
             self.assertEqual(set(), self.problems(cluster, "database set 0 --policy noeviction"))
             self.assertIn("will exceed the budget", self.kvctl(cluster, "database set 0 --policy allkeys-lru --dry-run"))
             self.kvctl(cluster, "database set 0 --max-bytes 0")
             node.call("CONFIG", "SET", "maxmemory", "100kb", timeout=30)
             self.assertEqual(200, key_count(node))
-            self.assertEqual({("warning", "maxmemory")}, self.problems(cluster, "database set 0 --policy allkeys-lru"))
+            self.assertEqual({("harmful", "maxmemory")}, self.problems(cluster, "database set 0 --policy allkeys-lru", 1))
+            self.kvctl(cluster, "database set 0 --policy allkeys-lru --yes")
             wait_until("keys are evicted", lambda: key_count(node) < 200, 60)
 
     def test_a_flush_can_be_undone_after_a_shrink(self):

@@ -231,6 +231,7 @@ static void reconcile(struct core *core, member_reconcile_gate *may_promote)
     struct member_reconcile_view view;
     member_reconcile_collect(core, &view);
     prune_removed(core, &view);
+    core->member_reconcile->unconfirmed = 0;
     core->member_reconcile->is_busy = view.member_check.is_changing ||
                                       core->member_reconcile->mover != 0;
     if (view.member_check.is_changing) return;

@@ -39,9 +39,10 @@ struct member_reconcile {
     uint64_t mover;     /* member with a pending address change; 0: none */
     uint64_t mover_ms;  /* deadline of the address change */
     char address[ADDRESS_SIZE_MAX + 1];
-    uint64_t confirmed; /* member whose harmful promotion the operator has confirmed; 0: none */
-    uint64_t zone_ms;   /* end of the wait for a new member's zone; 0: not waiting */
-    uint64_t held;      /* node whose next step member_check_decide() last rejected; 0: none */
+    uint64_t confirmed;   /* member whose harmful promotion the operator has confirmed; 0: none */
+    uint64_t unconfirmed; /* member whose promotion awaited that in the last pass; 0: none */
+    uint64_t zone_ms;     /* end of the wait for a new member's zone; 0: not waiting */
+    uint64_t held;        /* node whose next step member_check_decide() last rejected; 0: none */
     char why[MEMBER_RECONCILE_WHY_SIZE]; /* reason for that rejection */
 };
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/engine/databases.h"
-#include "node/engine/memory/budget.h"
+#include "node/engine/memory/budget_reach.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/sharding/control/cmd_shard.h"
 #include "node/sharding/control/control_inner.h"
@@ -92,10 +92,33 @@ static bool read_database(struct eval *eval, uint32_t at, int64_t *database)
                                             eval_error(eval, DATABASES_RANGE_TEXT));
 }
 
-/* Orders policies by the keys that they may evict: none, those that expire, or all. */
-static uint32_t reach_of(enum budget_policy policy)
+/* True if a policy with this @reach may evict a key of @database. */
+static bool has_victims(struct core *core, uint32_t database, enum budget_reach reach)
 {
-    return policy == BUDGET_NOEVICTION ? 0 : policy >= BUDGET_VOLATILE_LRU ? 1 : 2;
+    const bool is_sharded = core->sharding->map != NULL;
+    for (uint32_t id = 0; reach != BUDGET_REACH_NONE && id < (is_sharded ? SHARDS_MAX : 1); id++) {
+        const struct control_usage usage = is_sharded ? control_of(core)->root->usage[id]
+                                                      : control_usage_measure(core);
+        if (usage.key_counts[database] > 0 &&
+            (reach == BUDGET_REACH_ALL || (usage.persistent_databases >> database & 1) == 0))
+            return true;
+    }
+    return false;
+}
+
+/* Only the leader of a shard reports its usage. */
+static bool require_usage(const struct plan *plan, uint32_t database)
+{
+    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
+        const uint32_t id = plan->present->databases[database].owners[slot];
+        const struct placement_shard *shard = &plan->present->shards[id];
+        if (id != 0 && shard->exists && shard->leader == PLACEMENT_NONE)
+            return eval_errorf(plan->eval,
+                               "REFUSED unconfirmed shard %u has no leader, so it is unknown "
+                               "whether these settings evict keys",
+                               id);
+    }
+    return true;
 }
 
 static bool set_budget(struct plan *plan)
@@ -109,7 +132,7 @@ static bool set_budget(struct plan *plan)
 
     (void)budget_load(eval->shard, &budgets); /* The defaults are settings too. */
     struct budget *budget = &budgets.scopes[number];
-    const uint32_t reach = reach_of(budget_policy_of(&budgets, (uint32_t)number));
+    const enum budget_reach reach = budget_reach_of(budget_policy_of(&budgets, (uint32_t)number));
     for (uint32_t at = plan->first_argument + 1; at < eval->count; at += 2) {
         const struct slice name = eval->args[at];
         const struct slice value = eval->args[at + 1];
@@ -119,9 +142,14 @@ static bool set_budget(struct plan *plan)
     }
 
     struct placement_database *database = &plan->placement.databases[number];
+    const enum budget_reach next = budget_reach_of(budget_policy_of(&budgets, (uint32_t)number));
+    const bool is_lower = budget_is_lower(budget->size_max, database->size_max);
     database->size_max = budget->size_max;
-    database->evicts_more = reach_of(budget_policy_of(&budgets, (uint32_t)number)) > reach;
-    return true;
+    database->evicts_more = next > reach;
+    database->has_victims = has_victims(eval->core, (uint32_t)number, next);
+    plan->placement.evicts |= next != BUDGET_REACH_NONE;
+    return next == BUDGET_REACH_NONE || !(is_lower || next > reach) ||
+           require_usage(plan, (uint32_t)number);
 }
 
 /* ---- growing --------------------------------------------------------------------------------- */
@@ -253,8 +281,8 @@ static void merge_all(struct plan *plan)
     }
 }
 
-/* Nodes that are down go first, because the quorums depend on the others. Then the largest zone loses one, which keeps
- * the voters spread. */
+/* Nodes that are down or impaired go first, because the quorums depend on the others. Then the largest zone loses one,
+ * which keeps the voters spread. */
 static uint32_t next_to_remove(const struct placement *placement, uint32_t leaving)
 {
     uint32_t best = 0;
@@ -262,6 +290,7 @@ static uint32_t next_to_remove(const struct placement *placement, uint32_t leavi
     for (; leaving != 0; leaving &= leaving - 1) {
         const struct placement_node *node = &placement->nodes[__builtin_ctz(leaving)];
         uint32_t score = node->is_up && !node->is_disk_full ? 1 : 2 * SHARD_MAP_NODES_MAX;
+        if (node->is_impaired) score += SHARD_MAP_NODES_MAX;
         for (uint32_t i = 0; i < placement->node_count && node->zone != 0; i++) {
             const struct placement_node *other = &placement->nodes[i];
             score += other->zone == node->zone && !other->is_draining && !other->is_learner;
@@ -310,7 +339,7 @@ static uint32_t cost_of(const struct plan *plan)
     placement_judge(plan->present, &plan->placement, &verdict);
     const struct placement_problem *harms = verdict.problems[PLACEMENT_HARMFUL];
     if (placement_verdict_has(&verdict, PLACEMENT_IMPOSSIBLE)) return UINT32_MAX;
-    return 8u * (harms[PROBLEM_MAXMEMORY].subjects != 0) +
+    return 8u * ((harms[PROBLEM_MAXMEMORY].subjects | harms[PROBLEM_MEMORY].subjects) != 0) +
            4u * (harms[PROBLEM_FLUSH].subjects != 0) +
            2u * placement_verdict_has(&verdict, PLACEMENT_HARMFUL) +
            (verdict.problems[PLACEMENT_WARNING][PROBLEM_SKEW].subjects != 0);
@@ -389,7 +418,8 @@ static bool make(struct plan *plan, const struct member_reconcile_view *view)
     return grows ? grow(plan) : shrink(plan, view);
 }
 
-/* kvctl 0.4 executes any plan that it gets, so a harmful one is returned only with CONFIRM. */
+/* kvctl 0.4 executes any plan that it gets, so a harmful one is returned only with CONFIRM. That of a budget has
+ * no commands. */
 void cmd_shard_plan(struct eval *eval)
 {
     const bool is_confirmed = eval->count > 3 && slice_equal_fold(eval->args[2], "confirm");
@@ -405,13 +435,17 @@ void cmd_shard_plan(struct eval *eval)
 
     const bool is_valid = make(&plan, &view);
     placement_judge(&present, &plan.placement, &plan.verdict);
-    if (is_valid && control_verdict_admit(eval, plan.map, &plan.verdict, is_confirmed)) {
+    const bool is_budget = slice_equal_fold(eval->args[plan.first_argument - 1], "budget");
+    if (is_valid &&
+        control_verdict_admit(eval, plan.map, &plan.verdict, is_confirmed || is_budget)) {
         struct buf text = {0};
         struct json json = {.out = &text};
         json_map(&json, NULL);
         cmd_shard_put_texts(&json, "commands", &plan.commands);
         cmd_shard_put_texts(&json, "steps", &plan.steps);
         control_verdict_put(&json, plan.map, &plan.verdict, &plan.warnings);
+        if (is_budget)
+            json_bool(&json, "evicts", placement_verdict_has(&plan.verdict, PLACEMENT_HARMFUL));
         cmd_shard_reply(eval, &json);
     }
     clear(&plan);

@@ -3,6 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/engine/memory/budget.h"
+#include "node/monitoring/doctor.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
 #include "node/server/config/config_shards.h"
@@ -49,11 +51,33 @@ static bool is_disk_full(const struct core *core, uint64_t node)
     return false;
 }
 
+static bool is_impaired(const struct core *core, const char *name)
+{
+    static const enum doctor_kind kinds[] = {DOCTOR_DISK_SLOW,   DOCTOR_DISK_HANGS, DOCTOR_DAMAGED,
+                                             DOCTOR_QUARANTINED, DOCTOR_REPAIRING,  DOCTOR_FLAPS,
+                                             DOCTOR_LAGS};
+    for (uint32_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
+        const struct finding *finding = findings_find(doctor_unfiltered(core),
+                                                      doctor_code(kinds[i]), name);
+        if (finding != NULL && finding->severity != FINDING_NOTE) return true;
+    }
+    return false;
+}
+
+static bool has_eviction_policy(const struct shard *shard)
+{
+    struct budgets budgets;
+    (void)budget_load(shard, &budgets); /* The default is noeviction. */
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++)
+        if (budget_policy_of(&budgets, i) != BUDGET_NOEVICTION) return true;
+    return false;
+}
+
 void control_capacity_fill(struct core *core, const struct shard_map *map,
                            struct placement *placement)
 {
     placement->empty_disk_size = EMPTY_SEGMENTS * config_shard_segment_size(core->config);
-    placement->evicts = core->shard->eviction.is_enabled;
+    placement->evicts = has_eviction_policy(core->shard);
     if (core->shard->store != NULL) {
         placement->shards[0].index_size = store_memory(core->shard->store)->used_size;
         placement->shards[0].disk_size = store_stats(core->shard->store).disk_size;
@@ -61,6 +85,7 @@ void control_capacity_fill(struct core *core, const struct shard_map *map,
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct vitals_report *report = control_capacity_vitals(core, map->nodes[i].id);
         if (report != NULL) placement->nodes[i].capacity = capacity_of(&report->numbers);
+        placement->nodes[i].is_impaired = is_impaired(core, map->nodes[i].name);
         placement->nodes[i].is_disk_full = is_disk_full(core, map->nodes[i].id);
         if (placement->nodes[i].is_disk_full) placement->nodes[i].capacity.disk_size = 0;
     }
@@ -121,8 +146,11 @@ bool control_capacity_admits(struct core *core, const struct shard_map *map, uin
         return false;
     control_plan_init(core, map, 0, &placement);
     const struct placement_shortage shortage = placement_check_held(&placement, at);
+    /* The replicas of a successor would impose its memory limit before its vote is confirmed. */
+    const bool is_unconfirmed = placement.nodes[at].is_standby &&
+                                placement_vote_excess(&placement, at) > 0;
     placement_close(&placement);
-    return shortage.amount == 0;
+    return shortage.amount == 0 && !is_unconfirmed;
 }
 
 /* Returns false, with the step that does not fit, if the replicas of the node at @at have no room elsewhere. */

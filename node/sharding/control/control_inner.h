@@ -69,6 +69,7 @@ struct control_usage {
     uint64_t cross_slot_counts[SPACE_DATABASES]; /* Of recent commands. */
     uint32_t flushed_databases; /* This and the next two are as in struct placement_shard. */
     uint64_t flush_spare_size, flush_left_ms;
+    uint32_t persistent_databases; /* A bit for each that is known to have no key with an expiry. */
 };
 
 /* What the running operation has moved where (control_room.c). */

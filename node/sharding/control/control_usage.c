@@ -2,6 +2,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/memory/budget.h"
 #include "node/engine/slots/ownership.h"
+#include "node/monitoring/shard_view.h"
 #include "node/sharding/control/control_inner.h"
 #include "storage/store_space.h"
 
@@ -27,6 +28,8 @@ struct control_usage control_usage_measure(struct core *core)
         usage.sizes[database] = used.key_count > 0 ? used.size : 0;
         if (used.key_count > 0) usage.index_sizes[database] = index_size(core->shard, database);
         usage.cross_slot_counts[database] = ownership_cross_slot_count(core->shard, database);
+        if (shard_view_usage(core, database, 1ull << core->shard->id).expiring_count == 0)
+            usage.persistent_databases |= 1u << database;
         usage.flushed_databases |=
             (flushes.databases >> databases_stored(core->shard, database) & 1) << database;
     }
@@ -48,6 +51,7 @@ void control_usage_reply(struct core *core, struct bus_address to, uint64_t roun
     buf_u16(&body, (uint16_t)usage.flushed_databases);
     buf_u64(&body, usage.flush_spare_size);
     buf_u64(&body, usage.flush_left_ms);
+    buf_u16(&body, (uint16_t)usage.persistent_databases);
     control_send(core, to, CONTROL_USAGE, buf_slice(&body));
     buf_close(&body);
 }
@@ -68,6 +72,7 @@ void control_usage_receive(struct core *core, uint32_t shard, struct reader *rea
         usage.flush_spare_size = reader_u64(reader) & INT64_MAX;
         usage.flush_left_ms = reader_u64(reader) & INT64_MAX;
     }
+    if (reader->at < reader->end) usage.persistent_databases = reader_u16(reader);
     if (!reader->bad && usage.round > root->usage[shard].round && usage.round <= root->usage_round)
         root->usage[shard] = usage;
 }

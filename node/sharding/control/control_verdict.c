@@ -4,6 +4,7 @@
 
 #include "node/engine/eval.h"
 #include "node/monitoring/doctor_zones.h"
+#include "node/monitoring/vitals.h"
 #include "node/replication/membership/member_reconcile.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/sharding/control/control_inner.h"
@@ -31,6 +32,7 @@ static const struct kind {
     [PROBLEM_LEARNER] = {"learner", SUBJECT_NODE,
                          "must not vote in a shard, having been added with --learner: promote "
                          "that member, or use another"},
+    [PROBLEM_MEMORY] = {"memory_limit", SUBJECT_NODE, "will lack"},
     [PROBLEM_MAXMEMORY] = {"maxmemory", SUBJECT_SHARD, "will exceed maxmemory"},
     [PROBLEM_SKEW] = {"maxmemory", SUBJECT_SHARD,
                       "could exceed maxmemory if a few hash tags or groups hold most of the data"},
@@ -38,6 +40,9 @@ static const struct kind {
     [PROBLEM_FLUSH] = {"flush_grace", SUBJECT_SHARD, "will discard the data of a recent flush of "},
     [PROBLEM_NODES] = {"node_tolerance", SUBJECT_SHARD,
                        "will tolerate fewer node failures than now"},
+    [PROBLEM_IMPAIRED] = {"unhealthy_quorum", SUBJECT_NODE,
+                          "will be needed for a quorum despite the findings of `kvctl doctor`, "
+                          "which can stop writes: resolve those first"},
     [PROBLEM_ZONES] = {"zone_tolerance", SUBJECT_SHARD,
                        "will tolerate fewer zone failures than now"},
     [PROBLEM_VOTER_ZONE] = {"zone_tolerance", SUBJECT_NODE,
@@ -112,6 +117,12 @@ static void describe(const struct shard_map *map, const struct placement_verdict
     if (at.kind == PROBLEM_MAXMEMORY || at.kind == PROBLEM_BUDGET)
         buf_printf(text, " by about %" PRIu64 " bytes, and then evict keys or reject writes",
                    problem->amount);
+    if (at.kind == PROBLEM_MEMORY)
+        buf_printf(text,
+                   " %" PRIu64
+                   " MiB for the key index, so the cluster will evict keys or reject writes. A "
+                   "higher memory-limit or max-index-memory there would avoid that",
+                   (problem->amount + MIB - 1) / MIB);
     if (at.kind == PROBLEM_FLUSH) {
         put_subjects(map, SUBJECT_DATABASE, verdict->flushed_databases, text);
         buf_printf(text,
@@ -196,6 +207,12 @@ void control_verdict_put(struct json *json, const struct shard_map *map,
 
 /* ---- members --------------------------------------------------------------------------------- */
 
+/* True for the problems that the vote of a member can cause. */
+static bool is_of_vote(enum placement_problem_kind kind)
+{
+    return kind == PROBLEM_VOTER_ZONE || kind == PROBLEM_MEMORY;
+}
+
 /* Makes @node the only one that gains a vote. One that votes already is judged as if it did not. */
 static void prepare_promotion(const struct core *core, uint64_t id, uint32_t node,
                               struct placement *placement)
@@ -234,9 +251,11 @@ static struct shard_map *judge_members(struct core *core, const struct member_re
     placement_close(&after);
 
     /* There is nothing left to confirm for a voter. */
-    struct placement_problem *harm = &verdict->problems[PLACEMENT_HARMFUL][PROBLEM_VOTER_ZONE];
-    if (harm->subjects != 0 && guard_role(&view->members, change.promoted_id) == GUARD_VOTER) {
-        verdict->problems[PLACEMENT_WARNING][PROBLEM_VOTER_ZONE] = *harm;
+    const bool votes = guard_role(&view->members, change.promoted_id) == GUARD_VOTER;
+    for (enum placement_problem_kind kind = 0; votes && kind < PROBLEM_KINDS; kind++) {
+        struct placement_problem *harm = &verdict->problems[PLACEMENT_HARMFUL][kind];
+        if (harm->subjects == 0 || !is_of_vote(kind)) continue;
+        verdict->problems[PLACEMENT_WARNING][kind] = *harm;
         *harm = (struct placement_problem){0};
     }
     return map;
@@ -275,11 +294,17 @@ bool control_verdict_is_unconfirmed(struct core *core, const struct member_recon
     struct placement_verdict verdict = {0};
     struct shard_map *map = judge_members(
         core, view, (struct control_verdict_change){.promoted_id = id}, &verdict);
-    for (struct cursor at = {0}; next_problem(&verdict, &at);)
-        if (at.kind == PROBLEM_VOTER_ZONE) describe(map, &verdict, at, text);
+    const char *separator = "";
+    bool is_harmful = false;
+    for (struct cursor at = {0}; next_problem(&verdict, &at);) {
+        if (!is_of_vote(at.kind)) continue;
+        buf_text(text, separator);
+        describe(map, &verdict, at, text);
+        is_harmful |= at.severity == PLACEMENT_HARMFUL;
+        separator = "; ";
+    }
     mem_free(map);
-    return verdict.problems[PLACEMENT_HARMFUL][PROBLEM_VOTER_ZONE].subjects != 0 &&
-           core->member_reconcile->confirmed != id;
+    return is_harmful && core->member_reconcile->confirmed != id;
 }
 
 static bool awaits_zone(struct core *core, uint64_t id)
@@ -292,15 +317,28 @@ static bool awaits_zone(struct core *core, uint64_t id)
     return core->now_ms < member_reconcile->zone_ms;
 }
 
+/* Unlike a zone, a memory limit can cost data, so this wait has no timeout. */
+static bool awaits_memory(struct core *core, uint64_t id)
+{
+    const struct vitals_member *members[VITALS_MEMBERS_MAX];
+    const uint32_t count = vitals_members(core, members);
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i]->id == id)
+            return members[i]->state != VITALS_OLD && members[i]->heard_ms == 0;
+    return true;
+}
+
 bool control_verdict_may_promote(struct core *core, const struct member_reconcile_view *view,
                                  uint64_t id, struct buf *text)
 {
-    if (awaits_first_vote(core, view, id) && awaits_zone(core, id)) return false;
+    if (awaits_first_vote(core, view, id) && (awaits_zone(core, id) || awaits_memory(core, id)))
+        return false;
 
     struct buf problem = {0};
     const bool is_unconfirmed = control_verdict_is_unconfirmed(core, view, id, &problem);
     if (text->size > 0 && problem.size > 0) buf_text(text, "; ");
     buf_append(text, problem.data, problem.size);
     buf_close(&problem);
+    if (is_unconfirmed) core->member_reconcile->unconfirmed = id;
     return !is_unconfirmed;
 }

@@ -32,8 +32,8 @@ struct control_verdict_change {
  * problem. */
 bool control_verdict_admit_members(struct eval *eval, const struct member_reconcile_view *view,
                                    struct control_verdict_change change, struct buf *problems);
-/* The zone of a new member is known only once it runs, so its promotion is judged then, and not by the command that
- * adds it. True if that of @id waits for confirmation. Appends its problem, if any, to @text. */
+/* The zone and the memory of a new member are known only once it runs, so its promotion is judged then.
+ * True if that of @id waits for confirmation. Appends its problem, if any, to @text. */
 bool control_verdict_is_unconfirmed(struct core *core, const struct member_reconcile_view *view,
                                     uint64_t id, struct buf *text);
 /* The member_reconcile_gate. */

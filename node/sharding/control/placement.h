@@ -45,6 +45,7 @@ struct placement_node {
     bool is_successor; /* It has replaced a member. */
     bool is_slow;      /* Its disk is, so it should lead nothing. */
     bool is_disk_full; /* Its replicas acknowledge no writes. */
+    bool is_impaired;  /* Doctor has a finding about it, so no quorum should depend on it. */
     struct placement_capacity capacity;
 };
 
@@ -72,6 +73,7 @@ struct placement_database {
     uint64_t crossing_count; /* Recent commands with several hash slots, estimated from samples. */
     bool has_named_shards;   /* The plan moves it to shards that the operator has named. */
     bool evicts_more;        /* The plan gives it a policy that evicts keys which are safe now. */
+    bool has_victims;        /* The policy that the plan gives it may evict some of its keys. */
     uint16_t owners[SLOT_COUNT];
 };
 
@@ -163,6 +165,9 @@ bool placement_is_disk_low(const struct placement *placement, uint32_t node);
 bool placement_is_stalled(const struct placement *placement, uint32_t shard);
 /* Returns by how much the indexes of @node may grow, if its capacity is known. */
 int64_t placement_free_memory(const struct placement *placement, uint32_t node);
+/* Returns by how much the indexes of @node would exceed the size at which keys are evicted or writes fail, if it got
+ * its vote in shard 0. 0: no more than on the present voters. */
+uint64_t placement_vote_excess(const struct placement *placement, uint32_t node);
 /* Updates @placement as if @step had been executed, and sets `unfit` if it lacks room. A step that already has a
  * shortage only does the latter. A dry run alternates this with placement_next(). */
 void placement_apply(struct placement *placement, const struct placement_step *step);

@@ -9,6 +9,9 @@
 #define FILL_OPTIONAL 800u /* Below doctor's warning. */
 /* A full index exceeds its limit by the reserve for consumers (node/engine/memory/growth.h). */
 #define FILL_MAX 1100u
+#define EVICTION_DIVISOR 16u /* Eviction keeps this part of the limit free. */
+/* The size of a full cache varies by this part of the limit, and so does the memory of equal machines. */
+#define NOISE_DIVISOR 64u
 
 /* The free disk space that a node keeps: that of some empty replicas, and a share of its data for compaction. */
 struct disk_margin {
@@ -72,6 +75,68 @@ int64_t placement_free_memory(const struct placement *placement, uint32_t node)
     const struct demand held = add_held(placement, node, (struct demand){0});
     return (int64_t)index_limit(&placement->nodes[node].capacity, held.replica_count) -
            (int64_t)held.index_size;
+}
+
+static int64_t present_limit(const struct placement *placement, uint32_t node)
+{
+    return (int64_t)index_limit(&placement->nodes[node].capacity,
+                                add_held(placement, node, (struct demand){0}).replica_count);
+}
+
+int64_t placement_index_excess(const struct placement *placement, uint32_t node)
+{
+    if (placement->nodes[node].capacity.memory_size == 0) return INT64_MIN;
+    return (placement->evicts ? present_limit(placement, node) / EVICTION_DIVISOR : 0) -
+           placement_free_memory(placement, node);
+}
+
+bool placement_is_full(const struct placement *placement, uint32_t node)
+{
+    return placement_index_excess(placement, node) >
+           -present_limit(placement, node) / NOISE_DIVISOR;
+}
+
+bool placement_sets_limit(const struct placement *placement, uint32_t node)
+{
+    const struct placement_node *entry = &placement->nodes[node];
+    return !entry->is_learner && !entry->is_draining &&
+           (!entry->is_standby || add_held(placement, node, (struct demand){0}).replica_count > 0);
+}
+
+/* True if a shard that has data is on @other @before a plan, and on @node @after it. */
+static bool shares_data(const struct placement *before, const struct placement *after,
+                        uint32_t other, uint32_t node)
+{
+    const uint64_t least = add_held(after, node, (struct demand){0}).index_size / NOISE_DIVISOR;
+    for (uint32_t id = 0; id < before->shard_count; id++)
+        if (before->shards[id].index_size >= least && placement_has_replica(before, id, other) &&
+            placement_has_replica(after, id, node))
+            return true;
+    return false;
+}
+
+/* Data that fills its present voters is no worse off on a node like them. */
+uint64_t placement_added_excess(const struct placement *before, const struct placement *after,
+                                uint32_t node)
+{
+    const int64_t excess = placement_index_excess(after, node);
+    for (uint32_t i = 0; excess > 0 && i < before->node_count; i++) {
+        const struct placement_node *voter = &before->nodes[i];
+        if (voter->is_standby || voter->is_learner || !placement_is_full(before, i) ||
+            !shares_data(before, after, i, node))
+            continue;
+
+        /* The shards outgrow a node that is down, so its excess says nothing. */
+        const int64_t present = voter->is_up ? placement_index_excess(before, i) : 0;
+        if (excess <= (present > 0 ? present : 0) + present_limit(after, node) / NOISE_DIVISOR)
+            return 0;
+    }
+    return excess > 0 ? (uint64_t)excess : 0;
+}
+
+uint64_t placement_vote_excess(const struct placement *placement, uint32_t node)
+{
+    return placement_added_excess(placement, placement, node);
 }
 
 /* Checks @node with @extra. Its index may reach @fill thousandths of its limit; 0: any size. */

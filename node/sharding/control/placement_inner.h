@@ -22,6 +22,15 @@ struct placement_shortage placement_check_replica(const struct placement *placem
 bool placement_is_relieved(const struct placement *placement, uint32_t shard, uint32_t node);
 /* The same for its disk. */
 bool placement_is_disk_relieved(const struct placement *placement, uint32_t shard, uint32_t node);
+/* Returns by how much the indexes of @node exceed the size at which keys are evicted or writes fail. */
+int64_t placement_index_excess(const struct placement *placement, uint32_t node);
+/* Returns by how much @node exceeds that size @after a plan, if the plan is the cause. Otherwise 0. */
+uint64_t placement_added_excess(const struct placement *before, const struct placement *after,
+                                uint32_t node);
+/* True if the leaders keep the indexes within the memory of @node (node/engine/memory/memory.h). */
+bool placement_sets_limit(const struct placement *placement, uint32_t node);
+/* True if the indexes of @node are about as large as they can get. */
+bool placement_is_full(const struct placement *placement, uint32_t node);
 /* Updates the sizes and capacities for @step, before its slots change their owner. */
 void placement_charge(struct placement *placement, const struct placement_step *step);
 

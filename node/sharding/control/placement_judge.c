@@ -137,6 +137,21 @@ static void judge_shard_tolerance(const struct comparison *comparison, uint32_t 
            domain == DOMAIN_NODE ? PROBLEM_NODES : PROBLEM_ZONES, shard, 0);
 }
 
+/* A shard commits only as fast and as reliably as the worst voter that its quorum needs. */
+static void judge_impaired(const struct comparison *comparison, uint32_t before, uint32_t after)
+{
+    uint32_t impaired = 0;
+    for (uint32_t i = 0; i < comparison->before->node_count; i++)
+        impaired |= (uint32_t)comparison->before->nodes[i].is_impaired << i;
+    const uint32_t sound = comparison->healthy & ~impaired;
+    if (count_of(after & sound) >= count_of(before & sound) ||
+        count_of(after & sound) > count_of(after) / 2)
+        return;
+
+    for (uint32_t left = after & impaired & comparison->healthy; left != 0; left &= left - 1)
+        report(comparison, PLACEMENT_HARMFUL, PROBLEM_IMPAIRED, (uint32_t)__builtin_ctz(left), 0);
+}
+
 /* Returns the zone tolerance of @voters if @node were in @zone. */
 static int32_t tolerance_in(const struct placement *placement, uint32_t voters, uint32_t node,
                             uint64_t zone)
@@ -197,6 +212,12 @@ static uint64_t excess_of(uint64_t size, uint64_t size_max)
     return size_max != 0 && size > size_max ? size - size_max : 0;
 }
 
+/* For new settings that @database exceeds. A rejected write can be retried, but an evicted key is lost. */
+static enum placement_severity severity_for(const struct placement_database *database)
+{
+    return database->has_victims ? PLACEMENT_HARMFUL : PLACEMENT_WARNING;
+}
+
 /* True if shard @id is empty, and never gets more than a part of the data of one other shard. */
 static bool inherits(const struct comparison *comparison, uint32_t id)
 {
@@ -230,7 +251,45 @@ static void judge_maxmemory(const struct comparison *comparison, uint32_t id)
     const uint64_t present_excess = excess_of(present, after->data_size_max);
     for (uint32_t i = 0; present_excess > 0 && i < after->database_count; i++)
         if (after->databases[i].evicts_more && shard->data_sizes[i] > 0)
-            report(comparison, PLACEMENT_WARNING, PROBLEM_MAXMEMORY, id, present_excess);
+            report(comparison, severity_for(&after->databases[i]), PROBLEM_MAXMEMORY, id,
+                   present_excess);
+}
+
+/* True if the plan exposes keys on @node to eviction that are safe now. */
+static bool exposes_keys(const struct placement *after, uint32_t node)
+{
+    for (uint32_t i = 0; i < after->database_count; i++) {
+        if (!after->databases[i].evicts_more || !after->databases[i].has_victims) continue;
+        for (uint32_t id = 0; id < after->shard_count; id++)
+            if (after->shards[id].data_sizes[i] > 0 && placement_has_replica(after, id, node))
+                return true;
+    }
+    return false;
+}
+
+/* The leaders apply the lowest memory limit among their replicas, so one small node evicts on all of them. */
+static void judge_memory(const struct comparison *comparison, uint32_t node)
+{
+    const struct placement *before = comparison->before;
+    const struct placement *after = comparison->after;
+    const bool is_promoted = before->nodes[node].is_learner && !after->nodes[node].is_learner;
+    const int64_t excess = placement_index_excess(after, node);
+    if (excess <= 0 || !(is_promoted || placement_sets_limit(after, node))) return;
+    if (exposes_keys(after, node)) {
+        report(comparison, PLACEMENT_HARMFUL, PROBLEM_MEMORY, node, (uint64_t)excess);
+        return;
+    }
+
+    /* Without eviction, placement_check() decides what a voter may receive. */
+    const bool is_new = !placement_sets_limit(before, node);
+    const bool shrinks = placement_free_memory(after, node) < placement_free_memory(before, node);
+    if (!(is_new || (after->evicts && shrinks)) || placement_added_excess(before, after, node) == 0)
+        return;
+
+    /* A full cache has to make room for an empty replica, or it could never grow. */
+    const bool is_evicting = !is_new && placement_is_full(before, node);
+    report(comparison, is_evicting ? PLACEMENT_WARNING : PLACEMENT_HARMFUL, PROBLEM_MEMORY, node,
+           (uint64_t)excess);
 }
 
 /* The size of a slot is unknown. At worst, as with one hash tag, a shard gets all data of each shard that gives it a
@@ -263,10 +322,10 @@ static void judge_database(const struct comparison *comparison, uint32_t databas
 {
     const struct placement_database *before = &comparison->before->databases[database];
     const struct placement_database *after = &comparison->after->databases[database];
-    /* A budget covers all shards together, so only new settings change this, and eviction is their purpose. */
+    /* A budget covers all shards together, so only new settings change this. */
     const uint64_t excess = excess_of(after->data_size, after->size_max);
     if (excess > (after->evicts_more ? 0 : excess_of(before->data_size, before->size_max)))
-        report(comparison, PLACEMENT_WARNING, PROBLEM_BUDGET, database, excess);
+        report(comparison, severity_for(after), PROBLEM_BUDGET, database, excess);
     if (after->is_split && !before->is_split)
         report(comparison, PLACEMENT_WARNING, PROBLEM_SPLIT, database, after->crossing_count);
 
@@ -311,6 +370,7 @@ static void judge_shard(const struct comparison *comparison, uint32_t id)
     if (placement_is_stalled(comparison->before, id))
         report(comparison, PLACEMENT_IMPOSSIBLE, PROBLEM_DISK_FULL, id, 0);
     judge_shard_tolerance(comparison, id, DOMAIN_NODE);
+    judge_impaired(comparison, old_voters, voters);
     if (!has_zones(comparison->before)) return;
     if (id == 0 && (voters & old_voters) == old_voters && count_of(voters & ~old_voters) == 1) {
         judge_promotion(comparison, (uint32_t)__builtin_ctz(voters & ~old_voters));
@@ -341,6 +401,7 @@ void placement_judge(const struct placement *before, const struct placement *aft
         comparison.healthy |= (uint32_t)(node->is_up && !node->is_disk_full) << i;
         if (node->is_up && !after->nodes[i].is_draining && placement_is_disk_low(after, i))
             report(&comparison, PLACEMENT_WARNING, PROBLEM_DISK_LOW, i, 0);
+        judge_memory(&comparison, i);
     }
     for (uint32_t id = 0; id < before->shard_count; id++) judge_maxmemory(&comparison, id);
     judge_skew(&comparison);

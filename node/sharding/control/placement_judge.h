@@ -24,11 +24,13 @@ enum placement_problem_kind {
     PROBLEM_NO_ROOM,   /* Nodes that lack room for placement_verdict.unfit. */
     PROBLEM_DISK_FULL, /* Shards whose replicas cannot change, because too many disks are full. */
     PROBLEM_LEARNER,   /* Nodes that are learners, and have or get a voting replica. */
+    PROBLEM_MEMORY, /* Nodes whose memory limit is too low for the indexes; the amount is in bytes. */
     PROBLEM_MAXMEMORY, /* Shards that exceed it; the amount is in bytes. */
     PROBLEM_SKEW,   /* Shards that exceed it only if the slots that they get are unusually large. */
     PROBLEM_BUDGET, /* Databases that exceed theirs; the amount is in bytes. */
     PROBLEM_FLUSH, /* Shards in which the grace period of a flush ends; the amount is its rest in ms. */
     PROBLEM_NODES,          /* Shards that lose node tolerance. */
+    PROBLEM_IMPAIRED,       /* Nodes that are impaired, and that a quorum comes to depend on. */
     PROBLEM_ZONES,          /* Shards that lose zone tolerance. */
     PROBLEM_VOTER_ZONE,     /* Nodes whose promotion costs shard 0 zone tolerance. */
     PROBLEM_DATABASE_NODES, /* Databases that move to a shard without node tolerance. */
