@@ -16,6 +16,7 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
+#include "node/replication/membership/member_successor.h"
 #include "storage/base/input.h"
 
 #define POLL_MS 200     /* polling interval for the member list */
@@ -24,7 +25,8 @@
 #define CHANGE_MS 60000 /* default timeout of a change */
 #define PROBE_MS 1000   /* per node, when diagnosing a missing leader */
 #define MEMBERS_MAX 80u /* including expected members */
-#define MESSAGE_SIZE 512u
+#define MESSAGE_SIZE 768u
+#define UNCONFIRMED "unconfirmed: " /* begins the note of a member whose vote needs confirmation */
 
 struct member {
     char name[64];
@@ -190,6 +192,7 @@ struct change {
     bool is_awaited;
     bool is_quiet;
     bool is_confirmed;
+    bool is_resumed;     /* an earlier command has made the replacement, and the new node runs */
     bool is_removal;     /* the step of a replacement in which the old member is removed */
     int64_t until_ms;    /* deadline for waiting; INT64_MAX: none */
     uint32_t held_count; /* consecutive polls in which the promotion was unconfirmed */
@@ -244,6 +247,11 @@ static const struct member *subject(const struct members *members, const struct 
 static bool is_standby(const struct member *member)
 {
     return strncmp(member->note, "standby", strlen("standby")) == 0;
+}
+
+static bool is_unconfirmed(const struct member *member)
+{
+    return strncmp(member->note, UNCONFIRMED, strlen(UNCONFIRMED)) == 0;
 }
 
 static bool is_done(const struct members *members, const struct change *change)
@@ -337,11 +345,13 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
 }
 
 /* Whether the error is transient: the leader may have just been elected, or be about to finish another change. */
-static bool is_transient(const struct ctl *ctl, enum kv_err err)
+static bool is_transient(const struct ctl *ctl, const struct change *change, enum kv_err err)
 {
     char code[CTL_CODE_SIZE];
     if (err != KV_ERR_FAILED || ctl_parse_rejection(kv_message(ctl->kv), code) == NULL)
         return false;
+    if (change->is_awaited && strstr(kv_message(ctl->kv), MEMBER_SUCCESSOR_STARTING) != NULL)
+        return true;
     return streq(code, "busy") || streq(code, "no_leader");
 }
 
@@ -357,7 +367,7 @@ static enum kv_err send_change(struct ctl *ctl, const struct change *change, con
     if (change->is_learner && streq(change->verb, "ADD")) args[count++] = kv_text("LEARNER");
     if (option != NULL) args[count++] = kv_text(option);
     enum kv_err err = kv_command(ctl->kv, KV_WRITE, args, count, reply);
-    while (is_transient(ctl, err) && ctl_now_ms() < until_ms) {
+    while (is_transient(ctl, change, err) && ctl_now_ms() < until_ms) {
         (void)poll(NULL, 0, POLL_MS);
         err = kv_command(ctl->kv, KV_WRITE, args, count, reply);
     }
@@ -376,15 +386,33 @@ static enum ctl_exit read_outcome(struct ctl *ctl, struct change *change, enum k
     copy_text(change->code, sizeof change->code, reply, 0);
     copy_text(change->text, sizeof change->text, reply, 1);
     if (line_size < sizeof change->text) change->text[line_size] = 0;
+    change->is_learner |= strstr(change->text, MEMBER_SUCCESSOR_LEARNER) != NULL;
     json_decref(change->problems);
     change->problems = ctl_problems_parse(message);
     return CTL_DONE;
+}
+
+/* Returns true if @err only says that an earlier command has made the replacement, so that the wait can continue. */
+static bool resume(const struct ctl *ctl, struct change *change, enum kv_err err)
+{
+    const char *message = kv_message(ctl->kv);
+    if (!change->is_awaited || err != KV_ERR_FAILED ||
+        strstr(message, MEMBER_SUCCESSOR_JOINED) == NULL)
+        return false;
+    change->is_resumed = true;
+    change->is_learner = strstr(message, MEMBER_SUCCESSOR_LEARNER) != NULL;
+    change->before.id[0] = 0; /* The listed member is the new one. */
+    change->problems = json_array();
+    (void)snprintf(change->code, sizeof change->code, "ok");
+    (void)snprintf(change->text, sizeof change->text, "%s " MEMBER_SUCCESSOR_JOINED, change->name);
+    return true;
 }
 
 static enum ctl_exit submit(struct ctl *ctl, struct change *change)
 {
     const struct kv_reply *reply = NULL;
     enum kv_err err = send_change(ctl, change, change->is_dry_run ? "DRYRUN" : NULL, &reply);
+    if (resume(ctl, change, err)) return CTL_DONE;
     if (!ctl_problems_need_confirmation(ctl, err)) return read_outcome(ctl, change, err, reply);
 
     err = send_change(ctl, change, "DRYRUN", &reply);
@@ -403,14 +431,13 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
 static enum ctl_exit check_confirmation(struct ctl *ctl, struct change *change,
                                         const struct member *member, struct ctl_progress *progress)
 {
-    static const char prefix[] = "unconfirmed: ";
-    const bool is_held = member != NULL && strncmp(member->note, prefix, sizeof prefix - 1) == 0;
+    const bool is_held = member != NULL && is_unconfirmed(member);
     change->held_count = is_held ? change->held_count + 1 : 0;
     if (change->held_count < HELD_POLLS) return CTL_DONE;
     if (!change->is_confirmed) {
         ctl_progress_end(progress);
         return ctl_complain(ctl, CTL_REFUSED, "unconfirmed", "%s has joined, but does not vote: %s",
-                            change->name, member->note + sizeof prefix - 1);
+                            change->name, member->note + strlen(UNCONFIRMED));
     }
 
     const struct change promotion = {.verb = "PROMOTE", .name = change->name, .address = ""};
@@ -419,7 +446,7 @@ static enum ctl_exit check_confirmation(struct ctl *ctl, struct change *change,
     return err == KV_OK ? CTL_DONE : fail(ctl, err);
 }
 
-/* The cluster learns the zone of a new member only when it joins. Release 0.4 rejects the question. */
+/* The cluster learns the zone and the memory of a new member only when it joins. Release 0.4 rejects the question. */
 static void warn_of_vote(struct ctl *ctl, struct change *change)
 {
     const struct change promotion = {.verb = "PROMOTE", .name = change->name, .address = ""};
@@ -429,20 +456,14 @@ static void warn_of_vote(struct ctl *ctl, struct change *change)
         return;
 
     json_t *problems = ctl_problems_parse(reply->items[1].data);
-    for (size_t i = json_array_size(problems); i-- > 0;)
-        if (!streq(ctl_shard_text(json_array_get(problems, i), "code"), "zone_tolerance"))
+    for (size_t i = json_array_size(problems); i-- > 0;) {
+        const char *code = ctl_shard_text(json_array_get(problems, i), "code");
+        if (!streq(code, "zone_tolerance") && !streq(code, "memory_limit"))
             (void)json_array_remove(problems, i); /* The first reply had the others. */
+    }
     ctl_problems_warn(ctl, problems);
     (void)json_array_extend(change->problems, problems); /* Fails only without memory. */
     json_decref(problems);
-}
-
-static bool is_harmful(const struct change *change)
-{
-    for (size_t i = 0; i < json_array_size(change->problems); i++)
-        if (streq(ctl_shard_text(json_array_get(change->problems, i), "severity"), "harmful"))
-            return true;
-    return false;
 }
 
 /* Waits until the member list reflects the change. */
@@ -527,6 +548,10 @@ static void put_change_json(const struct change *change)
 static void put_start(const struct ctl *ctl, const struct change *change)
 {
     const char *address = change->address[0] != 0 ? change->address : change->before.peer;
+    if (change->is_resumed) {
+        (void)puts(change->text);
+        return;
+    }
     (void)printf("%s:\n\n  kvnode --name %s --peer %s --client HOST:PORT --data DIR --join %s\n",
                  change->text, change->name, address[0] != 0 ? address : "HOST:PORT",
                  kv_address(ctl->kv));
@@ -601,7 +626,7 @@ static enum ctl_exit perform(struct ctl *ctl, const struct ctl_args *args, struc
     if (adds_node && streq(change->before.role, "expected")) change->before.id[0] = 0;
     change->is_learner = args->options[CTL_LEARNER].data != NULL ||
                          (streq(change->verb, "REPLACE") && streq(change->before.role, "learner") &&
-                          !is_standby(&change->before));
+                          !is_standby(&change->before) && !is_unconfirmed(&change->before));
     enum ctl_exit exit = submit(ctl, change);
     if (exit == CTL_DONE && !change->is_quiet) ctl_problems_warn(ctl, change->problems);
     if (exit == CTL_DONE && !change->is_dry_run)
@@ -609,8 +634,9 @@ static enum ctl_exit perform(struct ctl *ctl, const struct ctl_args *args, struc
     if (exit != CTL_DONE) return exit;
     if (!ctl->json && change->is_dry_run) {
         (void)printf("%s can %s%s; nothing was changed\n%s%s", change->name, change->dry_run_text,
-                     is_harmful(change) ? " only with confirmation (--yes)" : "", change->text,
-                     change->text[0] != 0 ? "\n" : "");
+                     ctl_problems_are_harmful(change->problems) ? " only with confirmation (--yes)"
+                                                                : "",
+                     change->text, change->text[0] != 0 ? "\n" : "");
     } else if (!ctl->json && adds_node) {
         put_start(ctl, change);
         (void)fflush(stdout);

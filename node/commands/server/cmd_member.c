@@ -15,6 +15,7 @@
 #include "node/replication/membership/member_reconcile.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/replication/membership/member_shards.h"
+#include "node/replication/membership/member_successor.h"
 #include "node/server/util/context.h"
 #include "node/sharding/control/control_verdict.h"
 #include "raft/guard.h"
@@ -498,8 +499,7 @@ static bool is_starting(struct request *request, uint64_t id, const char *name)
     if (id != watch->joined_id || core->now_ms - watch->joined_ms >= STARTUP_MS ||
         replica_match(core->shard->replica, id) > 0)
         return false;
-    buf_printf(&request->text, "%s has just joined and is starting: check `kvctl member list`",
-               name);
+    buf_printf(&request->text, "%s " MEMBER_SUCCESSOR_STARTING ": check `kvctl member list`", name);
     (void)reject(request, "alive");
     return true;
 }
@@ -529,6 +529,25 @@ static bool remove_dead(struct request *request, const struct member_check_node 
     return true;
 }
 
+/* Rejects the command and returns true if an earlier one has done its work. @other is a non-member of that name. */
+static bool is_replaced(struct request *request, const struct member_check_node *node,
+                        const struct conf_change *other, struct slice address)
+{
+    const struct conf_change row = row_of(request, node);
+    if (other != NULL && other->state == CONF_CHANGE_MEMBER &&
+        is_starting(request, other->id, other->name))
+        return true;
+    if (!node->is_connected || is_hung(request, node) || !member_successor_matches(&row, address) ||
+        !member_successor_is_recent(request->core, &request->view, &row))
+        return false;
+
+    buf_printf(&request->text,
+               "%s " MEMBER_SUCCESSOR_JOINED "%s. To replace that too, stop it first", row.name,
+               row.auto_promote ? "" : MEMBER_SUCCESSOR_LEARNER);
+    (void)reject(request, "alive");
+    return true;
+}
+
 static void replace(struct request *request)
 {
     const struct eval *eval = request->eval;
@@ -542,7 +561,8 @@ static void replace(struct request *request)
     const struct member_check_node *node = find_member(request, name);
     const struct conf_change *other = find_non_member(request, name);
     if (node != NULL) {
-        if (!remove_dead(request, node, &gone)) return;
+        if (is_replaced(request, node, other, address) || !remove_dead(request, node, &gone))
+            return;
     } else if (other == NULL) {
         (void)reject_unknown(request, name);
         return;
@@ -567,9 +587,15 @@ static void replace(struct request *request)
     const bool writes = may_write(request);
     if (writes && node != NULL) put_leaving(request, &gone);
     /* Cancel any earlier request, so that only one node joins. */
-    if (writes && other != NULL) cancel_join(request, other);
+    if (other != NULL && other->state == CONF_CHANGE_EXPECTED &&
+        member_successor_matches(other, address)) {
+        row = *other; /* The shard map may refer to its id. */
+    } else if (writes && other != NULL) {
+        cancel_join(request, other);
+    }
     expect_node(request, &row);
     if (!request->is_dry_run) buf_text(&request->text, ", with an empty data directory");
+    if (!row.auto_promote) buf_text(&request->text, MEMBER_SUCCESSOR_LEARNER);
     reply(request, MEMBER_CHECK_OK);
 }
 
