@@ -230,7 +230,7 @@ void cluster_options_override(const struct cluster_options *options, uint32_t at
     char message[CONFIG_MESSAGE_SIZE];
     const struct cluster_value *value = &options->values[at];
     if (table[at].node_option == NULL) return;
-    if (!cluster_options_is_set(value)) value = &options->configured[at];
+    if (!cluster_options_is_set(value)) value = &options->configured.values[at];
     /* A value that only a later release accepts changes nothing. */
     (void)config_set(config, table[at].node_option, value->text, message);
 }

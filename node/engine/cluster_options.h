@@ -46,6 +46,22 @@ struct cluster_value {
     char text[CLUSTER_OPTIONS_TEXT_SIZE];
 };
 
+/* The shared options as a node is configured. */
+struct cluster_configured {
+    struct cluster_value values[CLUSTER_OPTIONS_COUNT]; /* Without versions. */
+    uint32_t
+        defaults; /* The mask of those that have their default, which may follow memory-limit. */
+};
+
+/* See node/sharding/global/option_edits.h. */
+struct cluster_edits {
+    struct cluster_configured recorded; /* The configuration before the pending edits. */
+    uint32_t pending; /* The mask of the edits that may yet meet an older value. */
+    uint64_t versions[CLUSTER_OPTIONS_COUNT]; /* The time of each edit. */
+    bool is_unsaved;                          /* `recorded` differs from the file. */
+    uint64_t save_ms;                         /* The next attempt after a failure. */
+};
+
 /* The state of core 0. Arrays are indexed like the table, and a mask has a bit for each row. */
 struct cluster_options {
     uint32_t unstored; /* The mask of the values that are newer than the applied log. */
@@ -56,8 +72,10 @@ struct cluster_options {
     uint64_t catch_up_until_ms; /* A committed option may be changing, so INFO waits for the log. */
     struct budget initial_budget;
     struct cluster_value values[CLUSTER_OPTIONS_COUNT];
-    struct cluster_value configured[CLUSTER_OPTIONS_COUNT]; /* By this node's configuration. */
-    struct buf reported; /* For core_report_option(): names and values, each with a zero byte. */
+    struct cluster_configured configured;
+    struct cluster_edits edits;
+    struct buf originals; /* See node/sharding/global/option_overrides.h. */
+    struct buf reported;  /* For core_report_option(): names and values, each with a zero byte. */
 };
 
 const struct cluster_option *cluster_options_row(uint32_t at);

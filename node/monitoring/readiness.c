@@ -8,6 +8,7 @@
 #include "node/search/indexer.h"
 #include "node/server/util/context.h"
 #include "node/server/util/sharding.h"
+#include "storage/store_changes.h"
 
 enum peer_search readiness_search(const struct core *core)
 {
@@ -47,6 +48,12 @@ bool readiness_is_complete(const struct core *core)
     char reason[READINESS_REASON_SIZE];
     if (unfinished_count(core) + readiness_count(core, PEER_SEARCH_UNUSABLE) > 0) return false;
     return core->shard->id != 0 || shard_view_is_ready(core, reason);
+}
+
+bool readiness_is_current(const struct core *core)
+{
+    return leader_serves(core, NULL) && !replica_is_paused(core->shard->replica) &&
+           store_changes(core->shard->store)->rebuild.has_caught_up;
 }
 
 /* The map is current only once this node is in it and has caught up with shard 0. */

@@ -26,6 +26,8 @@ enum peer_search readiness_search(const struct core *core);
 uint32_t readiness_count(const struct core *core, enum peer_search state);
 /* True if all replicas on this node have caught up and have their search indexes. */
 bool readiness_is_complete(const struct core *core);
+/* True if this replica has a leader and has caught up since its start, so that what it lacks does not exist. */
+bool readiness_is_current(const struct core *core);
 /* Ends the phases that are over. Call in each event loop iteration of core 0 in a sharded cluster. */
 void readiness_turn(struct core *core);
 

@@ -17,6 +17,7 @@
 #include "node/server/util/logger.h"
 #include "node/sharding/global/global.h"
 #include "node/sharding/global/global_options.h"
+#include "node/sharding/global/option_overrides.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -343,6 +344,8 @@ static bool set_here(struct eval *eval, struct settings *settings)
         global_options_set(core, at, settings->shared[at].text);
         cluster_options_override(core->options, at, &settings->config);
     }
+    for (uint32_t at = 0; at < CONFIG_OPTIONS_MAX; at++)
+        if (settings->is_set[at]) option_overrides_note(core, at);
     global_options_apply(core, &settings->config);
     log_names(eval);
     return true;

@@ -25,7 +25,7 @@ void global_options_init(struct core *core);
 /* Gives the option in row @at a new value, which the caller applies. */
 void global_options_set(struct core *core, uint32_t at, const char *text);
 /* SIGHUP: applies @fresh, except where the cluster has a value. If the configured value of such an option has changed,
- * the cluster's is removed instead. */
+ * the cluster's is removed instead (option_edits.h). */
 void global_options_reload(struct core *core, const struct config *fresh);
 /* Applies the values that the log has gained. */
 void global_options_load(struct core *core);

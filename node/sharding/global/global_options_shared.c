@@ -10,6 +10,7 @@
 #include "node/server/util/context.h"
 #include "node/server/util/logger.h"
 #include "node/sharding/global/global_options.h"
+#include "node/sharding/global/option_edits.h"
 #include "storage/base/mem.h"
 
 #define RESEND_MS 500u
@@ -17,8 +18,7 @@
 
 void global_options_init(struct core *core)
 {
-    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++)
-        core->options->configured[at] = cluster_options_read(core->config, at);
+    option_edits_read(core->config, &core->options->configured);
 }
 
 static void mark_unstored(struct core *core, uint32_t mask)
@@ -36,13 +36,26 @@ void global_options_set(struct core *core, uint32_t at, const char *text)
     value->version = value->version < core->wall_ms ? core->wall_ms : value->version + 1;
     (void)snprintf(value->text, sizeof value->text, "%s", text);
     mark_unstored(core, 1u << at);
+    option_edits_finish(core, at);
+}
+
+/* The version rises by as little as possible, so that a later CONFIG SET wins even if it has not arrived yet. */
+static void remove_outdated(struct core *core, uint32_t at)
+{
+    struct cluster_value *value = &core->options->values[at];
+    logger_write(core, CONFIG_INFO, "options_changed",
+                 "%s was edited, which removes the cluster's value '%s'",
+                 cluster_options_row(at)->node_option, value->text);
+    *value = (struct cluster_value){.version = value->version + 1, .text = CLUSTER_OPTIONS_DEFAULT};
+    mark_unstored(core, 1u << at);
+    core->options->resend_ms = 0;
 }
 
 static void log_override(struct core *core, uint32_t at)
 {
     const struct cluster_option *option = cluster_options_row(at);
     const struct cluster_value *value = &core->options->values[at];
-    const char *configured = core->options->configured[at].text;
+    const char *configured = core->options->configured.values[at].text;
     if (option->node_option == NULL || !cluster_options_is_set(value) ||
         strcmp(value->text, configured) == 0)
         return;
@@ -58,6 +71,7 @@ static void apply_values(struct core *core, const struct config *base, uint32_t 
     struct config *config = mem_copy(base, sizeof *base);
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
         if ((mask >> at & 1) == 0) continue;
+        if (option_edits_is_outdated(core, at)) remove_outdated(core, at);
         cluster_options_override(core->options, at, config);
         log_override(core, at);
     }
@@ -69,13 +83,10 @@ void global_options_reload(struct core *core, const struct config *fresh)
 {
     struct cluster_options *options = core->options;
     global_options_load(core);
-    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
-        const struct cluster_value configured = cluster_options_read(fresh, at);
-        const bool is_edited = strcmp(configured.text, options->configured[at].text) != 0;
-        options->configured[at] = configured;
-        if (is_edited && cluster_options_is_set(&options->values[at]))
-            global_options_set(core, at, CLUSTER_OPTIONS_DEFAULT);
-    }
+    const struct cluster_configured before = options->configured;
+    option_edits_read(fresh, &options->configured);
+    option_edits_note(core, &before);
+    buf_close(&options->originals);
     options->resend_ms = 0;
     apply_values(core, fresh, UINT32_MAX);
 }
