@@ -91,12 +91,21 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     return true;
 }
 
+static const char *healthy_text(const struct ctl_doctor *doctor)
+{
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
+        if (answer != NULL && !answer->is_forbidden) return "nothing is wrong";
+    }
+    return "healthy; the rest is unknown";
+}
+
 static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
 {
     static const char *const words[FINDING_SEVERITIES][2] = {
         {"note", "notes"}, {"warning", "warnings"}, {"critical", "critical"}};
     uint32_t counts[FINDING_SEVERITIES] = {0};
-    const char *no_leader = doctor->is_outside ? "unknown" : "none";
+    const char *no_leader = doctor->is_leader_unknown ? "unknown" : "none";
     uint32_t reply_count = 0;
     char line[2 * CTL_DOCTOR_NAME_SIZE + 80];
     for (uint32_t i = 0; i < doctor->member_count; i++)
@@ -106,17 +115,20 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
                    reply_count, doctor->member_count);
     put_words(doctor->member_count > 0 ? line : "no member could be queried", 0);
     const int64_t tolerance = ctl_doctor_fault_tolerance(doctor);
-    if (tolerance >= 0)
+    if (tolerance >= 0 && doctor->is_leader_unknown)
+        put_words("fault tolerance over all shards: unknown", 0);
+    if (tolerance >= 0 && !doctor->is_leader_unknown)
         (void)printf("fault tolerance over all shards: %" PRId64 " node%s\n", tolerance,
                      tolerance == 1 ? "" : "s");
     ctl_doctor_put_protection(doctor, terminal_width());
+    ctl_doctor_put_overrides(doctor, terminal_width());
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
     }
     const bool is_healthy = counts[FINDING_WARNING] + counts[FINDING_CRITICAL] == 0;
     const char *comma = is_healthy ? "; " : "";
     (void)printf("%s%s", doctor->findings.count > 0 ? "\n" : "",
-                 is_healthy ? "nothing is wrong" : "");
+                 is_healthy ? healthy_text(doctor) : "");
     for (int severity = FINDING_CRITICAL; severity >= FINDING_NOTE; severity--) {
         if (counts[severity] == 0) continue;
         (void)printf("%s%u %s", comma, counts[severity], words[severity][counts[severity] > 1]);
@@ -165,6 +177,8 @@ static void put_json(const struct ctl_doctor *doctor)
     if (ctl_doctor_fault_tolerance(doctor) >= 0)
         ctl_json_int("fault_tolerance", ctl_doctor_fault_tolerance(doctor));
     ctl_doctor_json_protection(doctor);
+    ctl_doctor_json_overrides(doctor);
+    ctl_json_bool("leader_known", !doctor->is_leader_unknown);
     ctl_json_end_line();
 }
 

@@ -34,9 +34,11 @@ struct ctl_doctor_row {
 
 /* The fields of KV.DOCTOR that help to recover data. */
 struct ctl_doctor_backups {
-    bool is_reported;                        /* False for nodes before version 0.3. */
-    bool is_missing;                         /* The cluster has keys and no backup. */
-    int64_t age_ms;                          /* of the last backup; negative: none */
+    bool is_reported; /* False for nodes before version 0.3. */
+    bool is_current;  /* The node has a leader, so it knows of every backup. */
+    bool is_complete; /* So do all shards, so it also knows of all keys and flushes. */
+    bool is_missing;  /* The cluster has keys and no backup. */
+    int64_t age_ms;   /* of the last backup; negative: none */
     struct flush_report flushes[EVENTS_MAX]; /* newest first */
     size_t flush_count;
     uint64_t undo_since_ms; /* 0: unknown */
@@ -62,6 +64,7 @@ struct ctl_doctor_probe {
     struct ctl_doctor_backups backups;
     bool has_zones; /* False for nodes up to release 0.4. */
     struct zone_verdict zones;
+    struct json_t *overrides; /* A list; NULL for nodes up to release 0.5. */
     bool has_shards;
     int64_t fault_tolerance; /* With shards: how many nodes may fail, whichever they are. */
 };
@@ -81,6 +84,8 @@ struct ctl_doctor {
     const char *cluster, *leader; /* "": none */
     /* The responding node is refused by members that kvctl cannot query and that may have a leader. */
     bool is_outside;
+    /* No member reports a leader, but those that could not be asked may have one. */
+    bool is_leader_unknown;
     /* The steps that restore the quorum, if it is lost and a voter is refused; otherwise empty. */
     char recovery[FINDING_TEXT_SIZE];
     struct findings findings;
@@ -95,6 +100,8 @@ void ctl_doctor_close(struct ctl_doctor *doctor);
 
 /* ctl_doctor_protection.c: the backups as the leader reports them, or else another member. Never NULL. */
 const struct ctl_doctor_backups *ctl_doctor_backups(const struct ctl_doctor *doctor);
+/* Prints and empties @line. */
+void ctl_doctor_put_line(struct buf *line, size_t width);
 /* These print the backup, the flushes, the reach of an undo and the zone tolerance. */
 void ctl_doctor_put_protection(const struct ctl_doctor *doctor, size_t width);
 void ctl_doctor_json_protection(const struct ctl_doctor *doctor);
@@ -102,6 +109,11 @@ void ctl_doctor_json_protection(const struct ctl_doctor *doctor);
 /* ctl_doctor_flushes.c: print the recent flushes, each with the points and the command that undo it. */
 void ctl_doctor_put_flushes(const struct ctl_doctor_backups *backups, size_t width);
 void ctl_doctor_json_flushes(const struct ctl_doctor_backups *backups);
+
+/* ctl_doctor_overrides.c: read and print the options that CONFIG SET has changed. */
+void ctl_doctor_read_overrides(struct ctl_doctor_probe *probe, const struct kv_reply *reply);
+void ctl_doctor_put_overrides(const struct ctl_doctor *doctor, size_t width);
+void ctl_doctor_json_overrides(const struct ctl_doctor *doctor);
 
 /* Returns the fault tolerance of a sharded cluster, preferably as its leader reports it; negative: unknown. */
 int64_t ctl_doctor_fault_tolerance(const struct ctl_doctor *doctor);

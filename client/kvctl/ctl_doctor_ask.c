@@ -2,6 +2,7 @@
  * thread, so that timeouts overlap. */
 #include "client/kvctl/ctl_doctor.h"
 
+#include <jansson.h>
 #include <netdb.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -167,6 +168,22 @@ static void read_backups(struct ctl_doctor_backups *backups, const struct kv_rep
     flush_list_sort(backups->flushes, backups->flush_count); /* Older nodes do not. */
 }
 
+/* Nodes up to release 0.5 do not say what they know, so their health has to do. */
+static void read_currency(struct ctl_doctor_probe *probe, const struct kv_reply *reply)
+{
+    struct ctl_doctor_backups *backups = &probe->backups;
+    if (ctl_field(reply, "current")->type == KV_INTEGER) {
+        backups->is_current = ctl_field_number(reply, "current") != 0;
+        backups->is_complete = backups->is_current &&
+                               ctl_field_number(reply, "shards_current") != 0;
+    } else {
+        backups->is_current = streq(probe->role, "leader") || streq(probe->health, "ok");
+        backups->is_complete = backups->is_current &&
+                               (!probe->has_shards || backups->undo_since_ms != 0);
+    }
+    backups->is_missing &= backups->is_current;
+}
+
 static void read_zones(struct ctl_doctor_probe *probe, const struct kv_reply *reply)
 {
     struct zone_verdict *zones = &probe->zones;
@@ -211,6 +228,8 @@ static enum kv_err query_node(struct ctl_doctor_probe *probe)
     if (err == KV_OK) read_zones(probe, reply);
     probe->has_shards = err == KV_OK && ctl_field(reply, "fault_tolerance")->type == KV_INTEGER;
     if (probe->has_shards) probe->fault_tolerance = ctl_field(reply, "fault_tolerance")->integer;
+    if (err == KV_OK) read_currency(probe, reply);
+    if (err == KV_OK) ctl_doctor_read_overrides(probe, reply);
     return err == KV_ERR_FAILED ? KV_OK : err; /* Release 0.1 does not have this command. */
 }
 
@@ -354,6 +373,7 @@ void ctl_doctor_close(struct ctl_doctor *doctor)
 {
     for (uint32_t i = 0; i < doctor->probe_count; i++) {
         kv_close(doctor->visits[i].kv);
+        json_decref(doctor->visits[i].overrides);
         findings_close(&doctor->visits[i].findings);
     }
     findings_close(&doctor->findings);

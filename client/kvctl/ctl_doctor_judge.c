@@ -463,6 +463,19 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
     buf_close(&steps);
 }
 
+/* Counts the voters that may be running although they gave no answer: kvctl has no address, or was turned away. */
+static uint32_t count_unasked(const struct ctl_doctor *doctor)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_member *member = &doctor->members[i];
+        if (!member->row.is_voter || is_up(member) || refusal_of(doctor, member) != NULL) continue;
+        count += member->attempt == NULL || member->attempt->outcome == CTL_DOCTOR_DENIED ||
+                 member->attempt->outcome == CTL_DOCTOR_CLIENT_LIMIT;
+    }
+    return count;
+}
+
 /* Returns true if an election in progress does not explain the missing leader. */
 static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
 {
@@ -480,8 +493,12 @@ static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
                doctor->recovery[0] != 0 ? doctor->recovery
                                         : "Bring back the missing members. If they are "
                                           "permanently lost: docs/operating/backup.md.",
-               since_ms, "No quorum: of %u voters %u %s up, and %u are needed.", voters, up_count,
-               up_count == 1 ? "is" : "are", needed);
+               since_ms, "No quorum: of %u voters %u %s up, and %u are needed.%s", voters, up_count,
+               up_count == 1 ? "is" : "are", needed,
+               doctor->is_leader_unknown
+                   ? " kvctl could not ask the others, so it is unknown whether they have a "
+                     "quorum: add their client addresses to --nodes."
+                   : "");
         return true;
     }
     if (split != NULL) {
@@ -578,6 +595,7 @@ bool ctl_doctor_judge(struct ctl_doctor *doctor)
     doctor->findings.count = 0;
     doctor->is_outside = false;
     doctor->recovery[0] = 0;
+    doctor->is_leader_unknown = doctor->member_count == 0;
     find_leader(doctor);
     if (doctor->member_count == 0) {
         diagnose_no_members(doctor);
@@ -597,6 +615,8 @@ bool ctl_doctor_judge(struct ctl_doctor *doctor)
             find_leaderless(&member->answer->findings) == NULL)
             is_conclusive = false;
     }
+    doctor->is_leader_unknown = doctor->leader[0] == 0 &&
+                                (doctor->is_outside || count_unasked(doctor) > voters / 2);
     diagnose_membership(doctor, voters);
     diagnose_encryption(doctor);
     /* The nodes give a new cluster an hour before they log this. */

@@ -19,6 +19,7 @@ static const struct ctl_doctor_probe *best_answer(const struct ctl_doctor *docto
 {
     static const struct ctl_doctor_probe unknown;
     const struct ctl_doctor_probe *best = &unknown;
+    if (of_zones && doctor->is_leader_unknown) return best; /* It counts the others as down. */
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_probe *answer = doctor->members[i].answer;
         if (answer == NULL || !(of_zones ? answer->has_zones : answer->backups.is_reported))
@@ -38,10 +39,17 @@ static bool has_backup(const struct ctl_doctor_backups *backups)
     return backups->is_reported && backups->age_ms >= 0;
 }
 
+/* For a cluster with no known backup and no known keys. */
+static const char *absence_text(const struct ctl_doctor_backups *backups)
+{
+    if (!backups->is_reported || !backups->is_current) return "unknown";
+    return backups->is_complete ? "never, and the cluster has no keys"
+                                : "never; unknown whether the cluster has keys";
+}
+
 /* ---- text ------------------------------------------------------------------------------------ */
 
-/* Prints and empties @line. */
-static void put_line(struct buf *line, size_t width)
+void ctl_doctor_put_line(struct buf *line, size_t width)
 {
     buf_u8(line, 0);
     ctl_put_words((const char *)line->data, 0, INDENT_SIZE, width, false);
@@ -97,23 +105,26 @@ void ctl_doctor_put_protection(const struct ctl_doctor *doctor, size_t width)
         (void)printf("last backup: %s ago\n", finding_time_text((uint64_t)backups->age_ms, age));
     } else if (backups->is_missing) {
         buf_text(&line, "last backup: none; run `kvctl backup stream` or `kvctl backup save`");
-        put_line(&line, width);
+        ctl_doctor_put_line(&line, width);
     }
     ctl_doctor_put_flushes(backups, width);
 
     if (backups->flush_count > 0) {
         describe_flush(backups->flushes[0].undo, &line);
-        put_line(&line, width);
+        ctl_doctor_put_line(&line, width);
     }
     if (!has_backup(backups) && !backups->is_missing) {
-        buf_printf(&line, "last backup: %s",
-                   backups->is_reported ? "never, and the cluster has no keys" : "unknown");
-        put_line(&line, width);
+        buf_printf(&line, "last backup: %s", absence_text(backups));
+        ctl_doctor_put_line(&line, width);
     }
     describe_reach(backups->undo_since_ms, &line);
-    put_line(&line, width);
+    ctl_doctor_put_line(&line, width);
     describe_zones(best_answer(doctor, true), &line);
-    put_line(&line, width);
+    ctl_doctor_put_line(&line, width);
+    if (backups->is_complete || !backups->is_reported) return;
+    buf_printf(&line, "unknown whether there are further %s",
+               has_backup(backups) && !backups->is_current ? "backups or flushes" : "flushes");
+    ctl_doctor_put_line(&line, width);
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -139,9 +150,10 @@ void ctl_doctor_json_protection(const struct ctl_doctor *doctor)
     const struct ctl_doctor_backups *backups = ctl_doctor_backups(doctor);
     if (has_backup(backups)) ctl_json_int("backup_age_ms", backups->age_ms);
     ctl_doctor_json_flushes(backups);
-    ctl_json_text("backup", has_backup(backups)    ? "present"
-                            : backups->is_reported ? "none"
-                                                   : "unknown");
+    ctl_json_bool("flushes_known", backups->is_reported && backups->is_complete);
+    ctl_json_text("backup", has_backup(backups)                           ? "present"
+                            : backups->is_reported && backups->is_current ? "none"
+                                                                          : "unknown");
     if (backups->undo_since_ms != 0) ctl_json_uint("undo_since_ms", backups->undo_since_ms);
     if (backups->flush_count > 0) {
         const struct undo_flush_status flush = backups->flushes[0].undo;

@@ -190,6 +190,12 @@ void doctor_zones_get(const struct core *core, struct zone_verdict *verdict)
     struct survey survey = {0};
     take_survey(core, &survey);
     doctor_zones_judge(&survey.layout, verdict);
+
+    /* A member that has been down since this node started may have a zone. */
+    for (uint32_t i = 0; i < survey.layout.member_count; i++)
+        if (verdict->tolerance == ZONE_TOLERANCE_UNCONFIGURED &&
+            survey.layout.members[i].zone == NULL)
+            verdict->tolerance = ZONE_TOLERANCE_UNKNOWN;
 }
 
 /* ---- the finding ----------------------------------------------------------------------------- */

@@ -6,12 +6,15 @@
 #include "node/monitoring/doctor_zones.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/flush_list.h"
+#include "node/monitoring/readiness.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/undo_status.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/server/util/context.h"
+#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
+#include "node/sharding/global/option_overrides.h"
 #include "storage/base/mem.h"
 
 static void put_finding(struct eval *eval, const struct finding *finding)
@@ -74,12 +77,23 @@ static void put_zones(struct eval *eval)
     }
 }
 
+/* Only the leader of a shard reports its keys. */
+static bool are_shards_current(const struct core *core)
+{
+    const struct shard_map *map = topology_map(core);
+    for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++)
+        if (map->shards[id].state == SHARD_ACTIVE &&
+            (shard_status_leader(core, id) == 0 || shard_view_leader(core, id) == NULL))
+            return false;
+    return true;
+}
+
 void cmd_kv_doctor(struct eval *eval)
 {
     const struct findings *findings = doctor_findings(eval->core);
     const struct findings *unsettled = doctor_unfiltered(eval->core);
     const bool has_shards = eval->shard->id == 0 && member_shards_exist(topology_map(eval->core));
-    resp_put_map(eval->out, 11 + has_shards, eval->protocol);
+    resp_put_map(eval->out, 14 + has_shards, eval->protocol);
     eval_field(eval, "node", eval->core->identity->name);
     eval_field_int(eval, "time_ms", eval->core->wall_ms);
     resp_put_text(eval->out, "findings");
@@ -101,4 +115,11 @@ void cmd_kv_doctor(struct eval *eval)
     eval_field_int(eval, "undo_since_ms",
                    eval->shard->id == 0 ? undo_status_get(eval->core).since_ms : 0);
     put_zones(eval);
+    eval_field_int(eval, "current", readiness_is_current(eval->core));
+    eval_field_int(eval, "shards_current", are_shards_current(eval->core));
+
+    struct json json = {.out = eval->out,
+                        .form = eval->protocol == 3 ? JSON_AS_RESP3 : JSON_AS_RESP2};
+    resp_put_text(eval->out, "overrides");
+    option_overrides_put(eval->core, &json);
 }
