@@ -186,6 +186,7 @@ static const struct kind kinds[] = {
     {NULL, 0, "reserve", put_reserve},
     {NULL, 0, "LOCK", put_lock},
     {NULL, 0, "guarded", put_guarded},
+    {"kOptions", 0, "options", ctl_dump_options},
     {"KVUSERS1", 0, "users", ctl_dump_users},
     {NULL, 0, "REMOVED", put_note},
     {NULL, 0, "JOINING", put_note},

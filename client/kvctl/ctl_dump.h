@@ -86,6 +86,7 @@ void ctl_dump_identity(struct ctl_dump *dump);
 void ctl_dump_peers(struct ctl_dump *dump);
 void ctl_dump_shard_map(struct ctl_dump *dump);
 void ctl_dump_roster(struct ctl_dump *dump);
+void ctl_dump_options(struct ctl_dump *dump);
 void ctl_dump_users(struct ctl_dump *dump);
 void ctl_dump_quarantine(struct ctl_dump *dump);
 void ctl_dump_backup(struct ctl_dump *dump);

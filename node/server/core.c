@@ -33,6 +33,7 @@
 #include "node/sharding/control/control.h"
 #include "node/sharding/control/control_verdict.h"
 #include "node/sharding/global/global_options.h"
+#include "node/sharding/global/option_edits.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_fence.h"
@@ -418,6 +419,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     monitors_tick(core);
     tracking_remote_tick(core);
     global_options_load(core);
+    option_edits_tick(core);
     stalls_tick(core);
     vitals_tick(core);
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */

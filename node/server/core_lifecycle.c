@@ -19,6 +19,7 @@
 #include "node/sharding/bus/channel.h"
 #include "node/sharding/control/control.h"
 #include "node/sharding/global/global_options.h"
+#include "node/sharding/global/option_edits.h"
 #include "node/sharding/router/router.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"
@@ -199,6 +200,7 @@ enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *
         *exit_code = exit_code_of(err);
         return err;
     }
+    option_edits_open(core);
     (void)snprintf(core->run_id, sizeof core->run_id, "%016" PRIx64 "%016" PRIx64 "%08x",
                    hash64_seeded("run", 3, core->seed ^ core->identity->incarnation),
                    core->identity->node_id, (unsigned)core->identity->incarnation);
@@ -252,6 +254,7 @@ void core_destroy(struct core *core)
     tracking_close(core);
     fanout_close(core->fanout);
     buf_close(&core->options->reported);
+    buf_close(&core->options->originals);
     pubsub_close(core);
     feeds_close(core);
     indexer_close(core);

@@ -286,6 +286,8 @@ bool sim_start(struct sim *sim, uint32_t id)
     if (id == number) sim_decay_start(sim, node);
     if (id == number && sim->members.is_on && !sim_machine_boot(sim, node)) return false;
     node->life++;
+    /* Each restart edits an option that the clients also change with CONFIG SET. */
+    if (id == number && sim->options.mixed) node->config.slowlog_max = 128 + node->life;
     node->mono_offset_ms = 1000 + sim_below(sim, 1000000);
     node->seals = 0;
     node->compactions = 0;

@@ -8,6 +8,7 @@
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/roster.h"
 #include "node/server/acl/users.h"
+#include "node/sharding/global/option_edits.h"
 #include "storage/backup.h"
 #include "storage/ballot.h"
 #include "storage/base/hash.h"
@@ -285,6 +286,26 @@ static void put_configuration(struct ctl_dump *dump, const char *state,
     ctl_dump_number(dump, "index", change->index);
     ctl_dump_end(dump);
     ctl_dump_members(dump, 0, buf_slice(&change->payload));
+}
+
+void ctl_dump_options(struct ctl_dump *dump)
+{
+    struct buf bytes = {0};
+    struct cluster_configured configured = {0};
+    const bool is_read = read_small(dump, 24, SMALL_SIZE_MAX, &bytes);
+    if (is_read && option_edits_decode(buf_slice(&bytes), &configured) != OK) {
+        ctl_dump_damage(dump, 0, 0, "it is malformed, or newer than this program");
+    } else if (is_read) {
+        ctl_dump_begin(dump, 0, 0, "options");
+        for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+            const char *name = cluster_options_row(at)->node_option;
+            if (name != NULL)
+                ctl_dump_bytes(dump, name, slice_text(configured.values[at].text),
+                               CLUSTER_OPTIONS_TEXT_SIZE);
+        }
+        ctl_dump_end(dump);
+    }
+    buf_close(&bytes);
 }
 
 void ctl_dump_users(struct ctl_dump *dump)

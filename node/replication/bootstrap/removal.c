@@ -4,6 +4,7 @@
 
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/roster.h"
+#include "node/replication/bootstrap/sealed.h"
 #include "node/sharding/map/shard_store.h"
 
 #define FOLDER "shard-0000"
@@ -36,6 +37,7 @@ static enum err set_aside(struct disk *disk, const char *aside)
     buf_close(&names);
     if (err == OK) err = move(disk, "", "shards", aside);
     if (err == OK) err = move(disk, "", SHARD_STORE_FILE, aside);
+    if (err == OK) err = move(disk, "", SEALED_OPTIONS_FILE, aside);
     if (err == OK) err = move(disk, "", ROSTER_FILE, aside);
     if (err == OK) err = move(disk, "", IDENTITY_USERS_FILE, aside);
     if (err == OK) err = move(disk, "", IDENTITY_PEERS_FILE, aside);
