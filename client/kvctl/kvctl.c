@@ -132,10 +132,11 @@ static const struct ctl_command commands[] = {
     {"database", "list", "",
      "show the keys, bytes, budget and eviction policy of each database in use", 0, 0, 0,
      ctl_database_list, false},
-    {"database", "set", "DB [--max-bytes SIZE] [--policy POLICY] [--dry-run]",
+    {"database", "set", "DB [--max-bytes SIZE] [--policy POLICY] [--dry-run] [--yes]",
      "set the budget (0: none) or the eviction policy of a database: a Redis policy such as "
      "allkeys-lru, or default to follow maxmemory-policy",
-     1, 1, BIT(CTL_MAX_BYTES) | BIT(CTL_POLICY) | BIT(CTL_DRY_RUN), ctl_database_set, false},
+     1, 1, BIT(CTL_MAX_BYTES) | BIT(CTL_POLICY) | BIT(CTL_DRY_RUN) | BIT(CTL_YES), ctl_database_set,
+     false},
 #include "client/kvctl/commands_shard.def"
     {"check", NULL, "[--repair] [--shard ID]",
      "recount all keys, compare the replicas, and look for corrupt collections; exit code 1 if "

@@ -9,6 +9,7 @@
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/leader.h"
 #include "node/replication/membership/conf_change.h"
+#include "node/replication/membership/member_reconcile.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/replication/outage.h"
 #include "node/replication/peering.h"
@@ -367,6 +368,11 @@ static bool check_expected(struct core *core)
     bool is_voter_expected = false;
     for (uint32_t i = 0; i < count; i++) {
         const struct conf_change *row = &rows[i];
+        if (row->id == core->member_reconcile->unconfirmed && shard_ready(core->shard))
+            doctor_observe(
+                core, DOCTOR_EXPECTED, FINDING_WARNING, row->name, 0,
+                "`kvctl member list` shows the problem, and how to accept it.",
+                "The member has joined, but its vote would do harm and needs confirmation.");
         if (row->state != CONF_CHANGE_EXPECTED) continue;
         is_voter_expected |= row->auto_promote;
         if (!shard_ready(core->shard)) continue;

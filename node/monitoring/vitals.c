@@ -8,6 +8,7 @@
 #include "node/monitoring/vitals_inner.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/replication/membership/conf_change.h"
 #include "node/server/util/context.h"
 #include "storage/base/mem.h"
 
@@ -195,13 +196,15 @@ static void find_fullest_member(struct core *core, uint64_t index_size_max)
     }
 }
 
-/* In a sharded cluster, a learner of shard 0 may be a standby that votes again later. One that is too small already has
- * never been a voter, and must not stop the writes. */
+/* In a sharded cluster, a learner of shard 0 may be a standby that votes again later. The limit of any other learner
+ * has not passed the plan checks, and a standby that is too small already must not stop the writes. */
 static bool may_vote(const struct core *core, const struct vitals_member *member)
 {
     const struct shard *shard = core->shard;
     if (member->is_voter) return true;
     if (shard->id != 0 || !shard->is_sharded || shard->store == NULL) return false;
+    struct conf_change row;
+    if (!conf_change_find(core, member->id, &row) || !row.is_standby) return false;
     const uint64_t limit = config_index_limit(or_zero(member->report.numbers.usable_size));
     return memory_own_size(shard) <= limit + limit / 4;
 }
