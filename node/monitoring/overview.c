@@ -10,6 +10,7 @@
 #include "node/monitoring/doctor_zones.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
+#include "node/monitoring/readiness.h"
 #include "node/monitoring/search_view.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/undo_view.h"
@@ -391,6 +392,7 @@ void overview_put(struct core *core, const struct session *session, const struct
     put_control(core, &json);
     overview_put_version(core, &json);
     json_number(&json, "backup_age_ms", backup_status_age_ms(core));
+    json_bool(&json, "current", readiness_is_current(core));
     put_findings(core, &json);
     put_events(core->events, &json);
     put_zones(core, &json);

@@ -59,7 +59,8 @@ function showOverview() {
   for (const cell of document.querySelectorAll("[data-total]")) {
     setText(cell, (cell.dataset.total === "p99_us" ? micros : count)(total[cell.dataset.total]));
   }
-  setText(byId("backup"), isKnown(overview.backup_age_ms) ? `${duration(overview.backup_age_ms)} ago` : "none");
+  const noBackup = overview.current === false ? "unknown" : "none";
+  setText(byId("backup"), isKnown(overview.backup_age_ms) ? `${duration(overview.backup_age_ms)} ago` : noBackup);
   setText(byId("rollback"), overview.can_roll_back ? `to ${overview.rollback_release}` : "no");
   byId("rollback").title = `Cluster version ${overview.active_version} of ${overview.supported_version}`;
   byId("doctor").hidden = findings.length === 0;
