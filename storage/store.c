@@ -1,6 +1,7 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
+#include "storage/encrypted_disk.h"
 #include "storage/log_index.h"
 #include "storage/store_inner.h"
 #include "storage/store_memory.h"
@@ -94,6 +95,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
 
 void store_close(struct store *store)
 {
+    encrypted_disk_rewrite_stop(store->config.disk);
     store_seal_settle(store);
     store_reads_settle(store);
     store_pasts_close(store);

@@ -328,6 +328,24 @@ static void check_encryption(struct core *core)
                    master_key_id_text(keyring->master_id, id));
 }
 
+static void check_keys(struct core *core)
+{
+    const struct keyring *keyring = core->disk->keyring;
+    if (keyring == NULL) return;
+
+    const enum keyring_exposure exposure = keyring->exposure;
+    if (exposure != KEYRING_NOT_EXPOSED)
+        doctor_observe(
+            core, DOCTOR_KEY_EXPOSED, FINDING_NOTE, NULL, 0,
+            "Keep it on another device, with mode 600. If it may have leaked, rotate the key.",
+            "The encryption key file %s.", keyring_exposure_text(exposure));
+    if (keyring_count(keyring) > 1)
+        doctor_observe(core, DOCTOR_RETIRED_KEY, FINDING_NOTE, NULL, 0,
+                       "The node re-encrypts them. If encryption_retired_bytes does not fall, see "
+                       "docs/operating/encryption.md.",
+                       "Some files still have a data key from before the last rotation.");
+}
+
 static void check_listeners(struct core *core)
 {
     static const char label[] = "insecure: ";
@@ -359,6 +377,7 @@ void doctor_check_self(struct core *core)
     check_refusal(core);
     check_tls(core);
     check_encryption(core);
+    check_keys(core);
     if (repair_records_active(core->shard)) {
         core->doctor->damaged_ms = core->now_ms;
         report_repair(core);

@@ -409,6 +409,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     ping_tick(core);
     doctor_tick(core);
     backups_tick(core->backups, core->shard->store, now_ms);
+    store_reencrypt(core->shard->store, core->config->compaction_rate, now_ms);
     readindex_tick(core);
     forward_tick(core);
     workers_tick(core, &core->relay->workers);

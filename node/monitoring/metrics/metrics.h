@@ -131,7 +131,7 @@ struct metrics_node {
     bool is_encrypted, is_key_update_failing;
     const char *encryption_key_id;
     char key_id_text[MASTER_KEY_ID_SIZE];
-    uint64_t data_key_count;
+    uint64_t data_key_count, retired_key_count, retired_key_size;
     bool is_backup_missing;
     uint64_t backup_age_ms;
     struct backup_status backups[BACKUP_KINDS];

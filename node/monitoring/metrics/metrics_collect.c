@@ -138,6 +138,8 @@ static void collect_encryption(const struct keyring *keyring, struct metrics_nod
     node->is_encrypted = true;
     node->encryption_key_id = master_key_id_text(keyring->master_id, node->key_id_text);
     node->data_key_count = keyring_count(keyring);
+    node->retired_key_count = node->data_key_count - 1;
+    node->retired_key_size = keyring->retired_size;
     node->is_key_update_failing = keyring->problem != KEYRING_NO_PROBLEM;
 }
 

@@ -350,8 +350,7 @@ void host_core_run(struct host_core *host)
                          host->net.io_threads != NULL ? on_check_with_io_threads : on_check) == 0);
     CHECK(uv_prepare_start(&host->prepare, on_prepare) == 0);
     if (host->net.shard == 0 && host->shared->keyring != NULL)
-        host_keys_start(&host->keys, &host->loop, host->config, &host->disk.disk,
-                        &host->disk.keyring);
+        host_keys_start(&host->keys, &host->loop, host->config, &host->disk);
     arm(host, uv_now(&host->loop));
     (void)uv_run(&host->loop, UV_RUN_DEFAULT);
 }

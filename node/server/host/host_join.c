@@ -15,7 +15,7 @@ static enum err join(struct host_disk *host_disk, const struct config *config, u
 {
     struct disk *disk = &host_disk->disk;
     struct host_keys keys;
-    host_keys_init(&keys, config, disk, &host_disk->keyring);
+    host_keys_init(&keys, config, host_disk);
     uint64_t directory_id = 0;
     struct buf admission = {0};
     enum err err = admission_begin(disk, random, &directory_id);
@@ -35,6 +35,7 @@ static enum err join(struct host_disk *host_disk, const struct config *config, u
                        err == ERR_NEWER ? "the cluster runs a newer version: upgrade this node"
                                         : err_name(err));
     }
+    host_keys_close(&keys);
     return err;
 }
 

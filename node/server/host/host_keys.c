@@ -12,15 +12,50 @@
 
 #include "node/server/config/config.h"
 #include "node/server/host/host_audit_log.h"
+#include "node/server/host/host_disk.h"
+#include "node/server/host/host_key_scan.h"
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/json.h"
+#include "storage/base/mem.h"
+#include "storage/encrypted_disk.h"
 
 #define POLL_MS 1000u
 #define POLLS_PER_SCRUB 60u
 #define POLLS_PER_WARNING 600u
+#define HUNG_POLLS 10u               /* until a read that does not return is reported */
+#define STALLED_SCANS 60u            /* without progress, after which scans become rare */
+#define SCAN_PAUSE_FACTOR 20u        /* as a multiple of a scan's duration */
+#define STOP_NS UINT64_C(2000000000) /* that a shutdown waits for the key file */
 #define OPEN_FLAGS (O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
+
+/* Whoever polls holds the mutex, except while it reads the key file. A shutdown abandons a thread that hangs there. */
+struct key_poller {
+    char path[PATH_MAX];
+    char data[PATH_MAX]; /* Without symbolic links. */
+    uv_sem_t wakeup;
+    _Atomic bool is_requested; /* By SIGHUP. */
+    _Atomic bool is_stopping;
+    _Atomic uint32_t
+        read_polls; /* 0: no read is in progress; else 1 plus the polls that it has delayed. */
+
+    uv_mutex_t mutex; /* Guards the rest. */
+    uv_cond_t ended;
+    bool has_ended;
+    bool is_abandoned; /* The pointers below are invalid. */
+    const struct config *config;
+    struct disk *disk;
+    struct keyring *keyring;
+    int folder; /* The descriptor of the data directory. */
+    uint64_t poll_count;
+    uint64_t failure_count; /* Consecutive ones. */
+    uint64_t failure_hash;  /* Identifies the failure that was last reported; 0: none. */
+    uint64_t scan_poll;     /* The poll_count at which the next scan is due. */
+    uint32_t stalled_count; /* Consecutive scans without progress. */
+    bool has_dropped;       /* KEYRING_FILE still has keys that are dropped. */
+};
 
 /* ---- the key file ---------------------------------------------------------------------------- */
 
@@ -74,6 +109,19 @@ enum err host_keys_read(const char *path, struct master_keys *masters, char *mes
     return OK;
 }
 
+/* A group may read the file, because Kubernetes and systemd grant access that way. */
+static enum keyring_exposure find_exposure(const char *path, const char *data)
+{
+    char resolved[PATH_MAX];
+    struct stat status;
+    const size_t size = strlen(data);
+    if (realpath(path, resolved) == NULL || stat(resolved, &status) != 0)
+        return KEYRING_NOT_EXPOSED;
+    if (strncmp(resolved, data, size) == 0 && resolved[size] == '/') return KEYRING_BESIDE_DATA;
+    return (status.st_mode & (S_IWGRP | S_IROTH | S_IWOTH)) != 0 ? KEYRING_LOOSE_MODE
+                                                                 : KEYRING_NOT_EXPOSED;
+}
+
 /* ---- rotation -------------------------------------------------------------------------------- */
 
 /* The result of one poll. */
@@ -85,21 +133,21 @@ struct attempt {
 };
 
 /* The core writes all other audit records, but a node that waits to join has no core. */
-static void audit(const struct host_keys *keys, const struct attempt *attempt)
+static void audit(const struct key_poller *poller, const struct attempt *attempt)
 {
     static const char *const outcomes[] = {[KEYRING_NO_PROBLEM] = "ok",
                                            [KEYRING_BAD_FILE] = "BADFILE",
                                            [KEYRING_KEY_MISSING] = "MISSINGKEY",
                                            [KEYRING_KEY_WEAK] = "WEAKKEY",
                                            [KEYRING_WRITE_FAILED] = "IOERR"};
-    if (keys->config->audit[0] == 0) return;
+    if (poller->config->audit[0] == 0) return;
 
     char id[MASTER_KEY_ID_SIZE];
     struct buf out = {0};
     struct json json = {.out = &out, .style = JSON_STYLE_ASCII};
     json_map(&json, NULL);
     json_text(&json, "event", "key_rotation");
-    json_text(&json, "node", keys->config->name);
+    json_text(&json, "node", poller->config->name);
     json_text(&json, "key_id_before", master_key_id_text(attempt->current_id, id));
     if (attempt->wanted_id != attempt->current_id)
         json_text(&json, "key_id", master_key_id_text(attempt->wanted_id, id));
@@ -111,10 +159,10 @@ static void audit(const struct host_keys *keys, const struct attempt *attempt)
 }
 
 /* Judges @masters, which a read of the key file has given with the result @err. */
-static void judge(const struct host_keys *keys, enum err err, const struct master_keys *masters,
+static void judge(const struct key_poller *poller, enum err err, const struct master_keys *masters,
                   struct attempt *attempt)
 {
-    attempt->problem = err == OK ? keyring_check_rotation(keys->keyring, masters)
+    attempt->problem = err == OK ? keyring_check_rotation(poller->keyring, masters)
                                  : KEYRING_BAD_FILE;
     attempt->wanted_id = err == OK ? masters->list[0].id : attempt->current_id;
 
@@ -136,91 +184,125 @@ static bool should_rotate(const struct attempt *attempt)
     return attempt->problem == KEYRING_NO_PROBLEM && attempt->wanted_id != attempt->current_id;
 }
 
-static bool should_write(const struct host_keys *keys, const struct attempt *attempt, bool scrubs)
+static bool should_write(const struct key_poller *poller, const struct attempt *attempt,
+                         bool scrubs)
 {
     if (attempt->problem == KEYRING_BAD_FILE || attempt->problem == KEYRING_KEY_MISSING)
         return false;
-    return should_rotate(attempt) || (scrubs && !keyring_is_intact(keys->keyring, keys->disk));
+    return should_rotate(attempt) || poller->has_dropped ||
+           (scrubs && !keyring_is_intact(poller->keyring, poller->disk));
 }
 
-static void write_keyring(struct host_keys *keys, const struct master_keys *masters,
+static void write_keyring(struct key_poller *poller, const struct master_keys *masters,
                           struct attempt *attempt)
 {
     const bool rotates = should_rotate(attempt);
-    const enum err err = rotates ? keyring_rotate(keys->keyring, keys->disk, masters)
-                                 : keyring_rewrite(keys->keyring, keys->disk, masters);
+    const enum err err = rotates ? keyring_rotate(poller->keyring, poller->disk, masters)
+                                 : keyring_save(poller->keyring, poller->disk, masters);
     if (err != OK) {
         attempt->problem = KEYRING_WRITE_FAILED;
         (void)snprintf(attempt->message, sizeof attempt->message,
                        "file " KEYRING_FILE ": cannot be written: %s", err_name(err));
     } else if (rotates) {
-        audit(keys, attempt);
+        poller->scan_poll = poller->stalled_count = 0;
+        audit(poller, attempt);
         host_log_printf(1, "key_rotated",
                         "the master key is now %016" PRIx64
                         ", and this node no longer needs %016" PRIx64,
                         attempt->wanted_id, attempt->current_id);
+    } else if (poller->has_dropped) {
+        if (keyring_count(poller->keyring) == 1)
+            host_log_line(1, "reencrypted",
+                          "no file of this node depends on a retired key any more");
     } else {
         host_log_line(2, "keyring_repaired",
                       "file " KEYRING_FILE " was corrupt or missing, and was written again");
     }
+    if (err == OK) poller->has_dropped = false;
 }
 
-static void update(struct host_keys *keys, bool scrubs, struct attempt *attempt)
+static void report_exposure(struct key_poller *poller, enum keyring_exposure exposure)
 {
-    const char *path = keys->config->encryption_key_file;
-    struct master_keys masters = {0};
-    judge(keys, read_keys(path, &masters, attempt->message), &masters, attempt);
+    if (exposure != KEYRING_NOT_EXPOSED && exposure != poller->keyring->exposure)
+        host_log_printf(2, "key_file_exposed",
+                        "encryption-key-file %s: keep it on another device, with mode 600",
+                        keyring_exposure_text(exposure));
+    poller->keyring->exposure = exposure;
+}
 
+/* Reads and judges the key file. Returns false if the poller has been abandoned meanwhile. */
+static bool load(struct key_poller *poller, bool syncs, struct master_keys *masters,
+                 struct attempt *attempt)
+{
+    poller->read_polls = 1;
+    uv_mutex_unlock(&poller->mutex);
+    const enum err err = (syncs ? host_keys_read : read_keys)(poller->path, masters,
+                                                              attempt->message);
+    const enum keyring_exposure exposure = find_exposure(poller->path, poller->data);
+    uv_mutex_lock(&poller->mutex);
+    poller->read_polls = 0;
+    if (poller->is_abandoned) return false;
+
+    if (err == OK) report_exposure(poller, exposure);
+    judge(poller, err, masters, attempt);
+    return true;
+}
+
+static void update(struct key_poller *poller, bool scrubs, struct attempt *attempt)
+{
+    struct master_keys masters = {0};
     /* Only a write needs the key file to be durable. The file may change between the two reads. */
-    if (should_write(keys, attempt, scrubs)) {
-        judge(keys, host_keys_read(path, &masters, attempt->message), &masters, attempt);
-        if (should_write(keys, attempt, scrubs)) write_keyring(keys, &masters, attempt);
-    }
+    const bool is_due = load(poller, false, &masters, attempt) &&
+                        should_write(poller, attempt, scrubs);
+    if (is_due && load(poller, true, &masters, attempt) && should_write(poller, attempt, scrubs))
+        write_keyring(poller, &masters, attempt);
     master_key_wipe(&masters);
 }
 
-static void report_failure(struct host_keys *keys, const struct attempt *attempt, bool is_requested)
+static void report_failure(struct key_poller *poller, const struct attempt *attempt,
+                           bool is_requested)
 {
     /* The first failure is not reported: a file that is being overwritten is incomplete for a moment. */
-    if (keys->failure_count++ == 0 && !is_requested) return;
+    if (poller->failure_count++ == 0 && !is_requested) return;
 
     const uint64_t hash = hash64(attempt->message, strlen(attempt->message)) ^ attempt->wanted_id;
-    const bool is_new = hash != keys->failure_hash;
-    keys->failure_hash = hash;
-    if (is_new) audit(keys, attempt);
-    if (is_new || is_requested || keys->failure_count % POLLS_PER_WARNING == 0)
+    const bool is_new = hash != poller->failure_hash;
+    poller->failure_hash = hash;
+    if (is_new) audit(poller, attempt);
+    if (is_new || is_requested || poller->failure_count % POLLS_PER_WARNING == 0)
         host_log_printf(
             2, "key_update_failed",
             "%s; the node continues and retries, and a restart needs the key %016" PRIx64,
             attempt->message, attempt->current_id);
-    keys->keyring->problem = attempt->problem;
+    poller->keyring->problem = attempt->problem;
 }
 
-static void poll_file(struct host_keys *keys, bool is_requested)
+static void poll_file(struct key_poller *poller, bool is_requested)
 {
     /* A write that failed may have replaced the keyring all the same. */
-    const bool scrubs = keys->poll_count++ % POLLS_PER_SCRUB == 0 || is_requested ||
-                        keys->failure_count > 0;
-    struct attempt attempt = {.current_id = keys->keyring->master_id};
-    update(keys, scrubs, &attempt);
+    const bool scrubs = poller->poll_count++ % POLLS_PER_SCRUB == 0 || is_requested ||
+                        poller->failure_count > 0;
+    struct attempt attempt = {.current_id = poller->keyring->master_id};
+    update(poller, scrubs, &attempt);
+    if (poller->is_abandoned) return;
 
     if (attempt.problem != KEYRING_NO_PROBLEM) {
-        CHECK(keys->keyring->master_id == attempt.current_id);
-        report_failure(keys, &attempt, is_requested);
+        CHECK(poller->keyring->master_id == attempt.current_id);
+        report_failure(poller, &attempt, is_requested);
         return;
     }
-    keys->failure_count = keys->failure_hash = 0;
-    keys->keyring->problem = KEYRING_NO_PROBLEM;
+    poller->failure_count = poller->failure_hash = 0;
+    poller->keyring->problem = KEYRING_NO_PROBLEM;
 }
 
 /* A weak key still creates and opens a directory, because test fixtures and existing data have such keys. */
-static void warn_of_weak_key(const struct host_keys *keys)
+static void warn_of_weak_key(const struct key_poller *poller)
 {
     char ignored[ERR_MESSAGE_SIZE];
     struct master_keys masters = {0};
-    if (read_keys(keys->config->encryption_key_file, &masters, ignored) != OK) return;
+    if (read_keys(poller->config->encryption_key_file, &masters, ignored) != OK) return;
 
-    const struct master_key *current = master_key_find(&masters, keys->keyring->master_id);
+    const struct master_key *current = master_key_find(&masters, poller->keyring->master_id);
     if (current != NULL && master_key_is_weak(current))
         host_log_line(2, "key_weak",
                       "the master key is not random, and can be guessed: rotate it as "
@@ -228,49 +310,164 @@ static void warn_of_weak_key(const struct host_keys *keys)
     master_key_wipe(&masters);
 }
 
-void host_keys_init(struct host_keys *keys, const struct config *config, struct disk *disk,
-                    struct keyring *keyring)
+/* The next poll writes the keyring without the keys that no file uses. */
+static void scan_if_due(struct key_poller *poller, bool is_requested)
 {
-    *keys = (struct host_keys){.config = config, .disk = disk, .keyring = keyring};
+    char blocker[HOST_KEY_SCAN_PATH_SIZE];
+    struct keyring *keyring = poller->keyring;
+    if (keyring_count(keyring) == 1 || (poller->poll_count < poller->scan_poll && !is_requested))
+        return;
+
+    const uint64_t size_before = keyring->retired_size;
+    const uint64_t begin_ns = uv_hrtime();
+    poller->has_dropped |= host_key_scan(keyring, poller->data, poller->folder, blocker);
+    poller->scan_poll = poller->poll_count +
+                        SCAN_PAUSE_FACTOR * (uv_hrtime() - begin_ns) / 1000000 / POLL_MS;
+
+    poller->stalled_count = keyring->retired_size == size_before ? poller->stalled_count + 1 : 0;
+    if (poller->stalled_count < STALLED_SCANS) return;
+    poller->scan_poll += POLLS_PER_SCRUB;
+    if (poller->stalled_count % STALLED_SCANS == 0 && blocker[0] != 0)
+        host_log_printf(2, "reencryption_stalled",
+                        "%s still has a retired key, or is unreadable: see \"Re-encryption\" in "
+                        "docs/operating/encryption.md",
+                        blocker);
+}
+
+/* ---- without an event loop ------------------------------------------------------------------- */
+
+void host_keys_init(struct host_keys *keys, const struct config *config, struct host_disk *disk)
+{
+    *keys = (struct host_keys){0};
+    if (disk->disk.keyring == NULL) return;
+
+    struct key_poller *poller = keys->poller = mem_zero(sizeof *poller);
+    poller->config = config;
+    poller->disk = encrypted_disk_inner(&disk->disk);
+    poller->keyring = &disk->keyring;
+    poller->folder = disk->folder;
+    (void)snprintf(poller->path, sizeof poller->path, "%s", config->encryption_key_file);
+    if (realpath(disk->path, poller->data) == NULL)
+        (void)snprintf(poller->data, sizeof poller->data, "%s", disk->path);
+    CHECK(uv_sem_init(&poller->wakeup, 0) == 0);
+    CHECK(uv_mutex_init(&poller->mutex) == 0);
+    CHECK(uv_cond_init(&poller->ended) == 0);
 }
 
 void host_keys_poll(struct host_keys *keys)
 {
-    if (keys->config->encryption_key_file[0] != 0) poll_file(keys, false);
+    struct key_poller *poller = keys->poller;
+    if (poller == NULL) return;
+    uv_mutex_lock(&poller->mutex);
+    poll_file(poller, atomic_exchange(&poller->is_requested, false));
+    uv_mutex_unlock(&poller->mutex);
+}
+
+static void poller_destroy(struct key_poller *poller)
+{
+    uv_sem_destroy(&poller->wakeup);
+    uv_mutex_destroy(&poller->mutex);
+    uv_cond_destroy(&poller->ended);
+    mem_free(poller);
+}
+
+void host_keys_close(struct host_keys *keys)
+{
+    if (keys->poller != NULL) poller_destroy(keys->poller);
+    keys->poller = NULL;
+}
+
+/* ---- the thread ------------------------------------------------------------------------------ */
+
+static void run_thread(void *argument)
+{
+    struct key_poller *poller = argument;
+    bool is_abandoned = false;
+    for (bool is_last = false; !is_last;) {
+        uv_sem_wait(&poller->wakeup);
+        while (uv_sem_trywait(&poller->wakeup) == 0) continue;
+        is_last = poller->is_stopping;
+        const bool is_requested = atomic_exchange(&poller->is_requested, false) || is_last;
+
+        uv_mutex_lock(&poller->mutex);
+        if (!poller->is_stopping) scan_if_due(poller, is_requested);
+        if (!poller->is_abandoned) poll_file(poller, is_requested);
+        is_abandoned = poller->is_abandoned;
+        poller->has_ended = is_last;
+        if (is_last) uv_cond_signal(&poller->ended);
+        uv_mutex_unlock(&poller->mutex);
+    }
+    if (is_abandoned) poller_destroy(poller);
 }
 
 static void on_timer(uv_timer_t *timer)
 {
-    host_keys_poll(timer->data);
+    struct key_poller *poller = timer->data;
+    uint32_t polls = poller->read_polls;
+    if (polls > 0 && atomic_compare_exchange_strong(&poller->read_polls, &polls, polls + 1) &&
+        polls % POLLS_PER_WARNING == HUNG_POLLS) {
+        host_log_printf(2, "key_update_failed",
+                        "encryption-key-file: a read has not returned for %u s: check its device; "
+                        "the node continues, but cannot rotate its key or restart",
+                        polls);
+        poller->keyring->problem = KEYRING_BAD_FILE;
+    }
+    uv_sem_post(&poller->wakeup);
 }
 
 static void on_reload(uv_signal_t *handle, int number)
 {
+    struct key_poller *poller = handle->data;
     (void)number;
-    poll_file(handle->data, true);
+    poller->is_requested = true;
+    uv_sem_post(&poller->wakeup);
 }
 
 void host_keys_start(struct host_keys *keys, uv_loop_t *loop, const struct config *config,
-                     struct disk *disk, struct keyring *keyring)
+                     struct host_disk *disk)
 {
-    host_keys_init(keys, config, disk, keyring);
+    host_keys_init(keys, config, disk);
+    struct key_poller *poller = keys->poller;
+    CHECK(poller != NULL);
     CHECK(uv_timer_init(loop, &keys->timer) == 0);
     CHECK(uv_signal_init(loop, &keys->reload) == 0);
-    keys->timer.data = keys->reload.data = keys;
+    keys->timer.data = keys->reload.data = poller;
     CHECK(uv_timer_start(&keys->timer, on_timer, POLL_MS, POLL_MS) == 0);
     CHECK(uv_signal_start(&keys->reload, on_reload, SIGHUP) == 0);
     host_log_printf(1, "encrypted",
                     "the data directory is encrypted with the master key %016" PRIx64,
-                    (uint64_t)keyring->master_id);
-    poll_file(keys, true);
-    warn_of_weak_key(keys);
+                    (uint64_t)poller->keyring->master_id);
+
+    /* A node that was down during a rotation catches up before it accepts a write. */
+    poller->is_requested = true;
+    host_keys_poll(keys);
+    warn_of_weak_key(poller);
+
+    const int code = host_thread_create(&keys->thread, HOST_THREAD_DISK_STACK_SIZE, run_thread,
+                                        poller);
+    if (code != 0)
+        fatal(EXIT_BAD_CONFIG, "cannot start the thread that reads encryption-key-file: %s",
+              uv_strerror(code));
 }
 
 void host_keys_stop(struct host_keys *keys)
 {
-    if (keys->config == NULL) return;
-    poll_file(keys, true); /* The file may have been replaced just before a restart. */
+    struct key_poller *poller = keys->poller;
+    if (poller == NULL) return;
     uv_close((uv_handle_t *)&keys->timer, NULL);
     uv_close((uv_handle_t *)&keys->reload, NULL);
-    keys->config = NULL;
+
+    /* The thread polls once more: the file may have been replaced just before a restart. */
+    poller->is_stopping = true;
+    uv_sem_post(&poller->wakeup);
+    uv_mutex_lock(&poller->mutex);
+    while (!poller->has_ended && uv_cond_timedwait(&poller->ended, &poller->mutex, STOP_NS) == 0)
+        continue;
+    const bool has_ended = poller->has_ended;
+    poller->is_abandoned = !has_ended;
+    uv_mutex_unlock(&poller->mutex);
+
+    CHECK((has_ended ? uv_thread_join(&keys->thread) : pthread_detach(keys->thread)) == 0);
+    if (has_ended) poller_destroy(poller);
+    keys->poller = NULL;
 }

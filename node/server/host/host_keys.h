@@ -11,16 +11,13 @@
 #include "storage/keyring.h"
 
 struct config;
+struct host_disk;
 
 struct host_keys {
-    const struct config *config; /* NULL: not started. */
-    struct disk *disk;
-    struct keyring *keyring;
+    struct key_poller *poller; /* NULL: not started, or there is no key file. */
+    uv_thread_t thread;
     uv_timer_t timer;
     uv_signal_t reload;
-    uint64_t poll_count;
-    uint64_t failure_count; /* Consecutive ones. */
-    uint64_t failure_hash;  /* Identifies the failure that was last reported; 0: none. */
 };
 
 /* Reads the file @path and makes it durable: a key that a power cut can lose must not encrypt anything. An empty @path
@@ -28,13 +25,14 @@ struct host_keys {
 enum err host_keys_read(const char *path, struct master_keys *masters, char *message);
 
 /* Without an event loop: keeps all arguments, and the caller polls every second. No key file: polls do nothing. */
-void host_keys_init(struct host_keys *keys, const struct config *config, struct disk *disk,
-                    struct keyring *keyring);
+void host_keys_init(struct host_keys *keys, const struct config *config, struct host_disk *disk);
 void host_keys_poll(struct host_keys *keys);
+void host_keys_close(struct host_keys *keys);
 
-/* Keeps all arguments until host_keys_stop(), after which @loop must run once more. */
+/* Polls once, and then on a thread, because the file's device may hang. That thread also drops unused data keys. Keeps
+ * all arguments until host_keys_stop(), after which @loop must run once more. */
 void host_keys_start(struct host_keys *keys, uv_loop_t *loop, const struct config *config,
-                     struct disk *disk, struct keyring *keyring);
+                     struct host_disk *disk);
 void host_keys_stop(struct host_keys *keys);
 
 #endif
