@@ -32,7 +32,8 @@ struct ctl {
     struct kv *kv;  /* NULL: not connected yet */
     int kv_database;
     bool lacks_recipient; /* The backup being written must not get data from an encrypted node. */
-    const char *shard;    /* The id of the shard that connections go to; NULL: the whole cluster. */
+    const char *plaintext_warning; /* See ctl_encryption_prepare_warning(). */
+    const char *shard;  /* The id of the shard that connections go to; NULL: the whole cluster. */
     const char *effect; /* what the command has changed, reported if its output is lost; or NULL */
 };
 

@@ -15,5 +15,13 @@ enum err ctl_encryption_open_file(struct ctl_files *files, const char *path,
 bool ctl_encryption_lacks_recipient(const struct ctl_args *args);
 /* True if the connected node reports that it is not encrypted; false if it does not reply. */
 bool ctl_encryption_is_off(const struct ctl *ctl);
+/* True if it reports that it is. */
+bool ctl_encryption_is_on(const struct ctl *ctl);
+
+/* For a command that may turn encrypted data into plaintext. Keeps @consequence, unless the user has asked for that. */
+void ctl_encryption_prepare_warning(struct ctl *ctl, const struct ctl_args *args,
+                                    const char *consequence);
+/* Call when the command turns out to do so. Prints the prepared warning, if any, once. */
+void ctl_encryption_warn(struct ctl *ctl);
 
 #endif

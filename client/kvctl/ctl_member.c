@@ -12,6 +12,7 @@
 
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_doctor.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_problems.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
@@ -483,6 +484,12 @@ static enum ctl_exit await(struct ctl *ctl, struct change *change, struct member
             !(needs_replicas && ctl_shard_is_changing(ctl, change->name)))
             break;
         const struct member *member = err == KV_OK ? subject(members, change) : NULL;
+        if (member != NULL && strstr(member->note, "unencrypted: ") == member->note) {
+            ctl_progress_end(&progress);
+            return ctl_complain(ctl, CTL_REFUSED, "unencrypted",
+                                "%s is expected, but cannot join%s", change->name,
+                                strchr(member->note, ':'));
+        }
         const enum ctl_exit exit = check_confirmation(ctl, change, member, &progress);
         if (exit != CTL_DONE) return exit;
 
@@ -555,6 +562,8 @@ static void put_start(const struct ctl *ctl, const struct change *change)
     (void)printf("%s:\n\n  kvnode --name %s --peer %s --client HOST:PORT --data DIR --join %s\n",
                  change->text, change->name, address[0] != 0 ? address : "HOST:PORT",
                  kv_address(ctl->kv));
+    if (ctl_encryption_is_on(ctl))
+        (void)puts("\nThe cluster is encrypted, so the node also needs --encryption-key-file.");
     if (!ctl_access_is_used()) return;
     (void)puts(
         "\n"

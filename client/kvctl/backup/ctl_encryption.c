@@ -2,6 +2,7 @@
 
 #include <limits.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "client/kvctl/backup/small_file.h"
 #include "client/kvctl/ctl_util.h"
@@ -45,13 +46,43 @@ enum err ctl_encryption_open_file(struct ctl_files *files, const char *path,
                    " into the same directory");
 }
 
-bool ctl_encryption_lacks_recipient(const struct ctl_args *args)
+static bool allows_plaintext(const struct ctl_args *args)
 {
     const char *variable = getenv("KVCTL_PLAINTEXT");
     bool is_allowed = false;
     if (variable != NULL && input_flag(slice_text(variable), &is_allowed) && is_allowed)
-        return false;
-    return args->options[CTL_RECIPIENT].data == NULL && args->options[CTL_PLAINTEXT].data == NULL;
+        return true;
+    return args->options[CTL_PLAINTEXT].data != NULL;
+}
+
+bool ctl_encryption_lacks_recipient(const struct ctl_args *args)
+{
+    return args->options[CTL_RECIPIENT].data == NULL && !allows_plaintext(args);
+}
+
+void ctl_encryption_prepare_warning(struct ctl *ctl, const struct ctl_args *args,
+                                    const char *consequence)
+{
+    ctl->plaintext_warning = allows_plaintext(args) ? NULL : consequence;
+}
+
+void ctl_encryption_warn(struct ctl *ctl)
+{
+    if (ctl->plaintext_warning == NULL) return;
+    /* The line of any progress display is cleared. */
+    struct ctl_progress progress = {.is_shown = !ctl->json,
+                                    .is_terminal = isatty(STDERR_FILENO) == 1};
+    ctl_note(ctl, &progress,
+             "warning: the source is encrypted, but %s; --plaintext hides this warning",
+             ctl->plaintext_warning);
+    ctl->plaintext_warning = NULL;
+}
+
+bool ctl_encryption_is_on(const struct ctl *ctl)
+{
+    const struct kv_reply *status = NULL;
+    return ctl_query(ctl->kv, "KV.STATUS", NULL, &status) == KV_OK &&
+           ctl_field_text(status, "encryption_key_id")[0] != 0;
 }
 
 bool ctl_encryption_is_off(const struct ctl *ctl)

@@ -326,12 +326,13 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)
     memcpy(directory, config.data, sizeof directory);
     options.spool_directory = access(directory, F_OK) == 0 ? directory : dirname(directory);
     const enum err err = source_set_open(ctl, &options, &set, message);
+    ctl_encryption_prepare_warning(ctl, args,
+                                   "the directory is not encrypted, and holds plaintext: restore "
+                                   "with --encryption-key-file to encrypt it");
+    if (err == OK && options.identity != NULL && masters.count == 0) ctl_encryption_warn(ctl);
     if (err == OK) exit = run_restore(ctl, set, &target, &masters);
     master_key_wipe(&masters);
     if (err != OK) return source_failed(ctl, err, message);
-    if (exit == CTL_DONE && !ctl->json && args->options[CTL_IDENTITY].data != NULL &&
-        files.disk.keyring == NULL)
-        (void)puts("the directory is not encrypted, because --encryption-key-file was not given");
     ctl_files_close(&files);
     source_set_close(set);
     return exit;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/mem.h"
 
@@ -179,6 +180,7 @@ enum err fetch_node_check_cluster(struct fetch_node *node, const struct kv_reply
                        "%s is encrypted, and its backup would not be: pass --recipient with an age "
                        "public key, or --plaintext to store the data unencrypted",
                        fetch_node_name(node));
+    if (ctl_field_number(reply, "encrypted") != 0) ctl_encryption_warn(node->ctl);
     if (node->cluster_id == 0) node->cluster_id = id;
     if (node->cluster_id == id) return OK;
     return err_say(ERR_FOREIGN, message,

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/copy/mirror.h"
+#include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_util.h"
 
 enum { OPCODE_SELECT = 254, OPCODE_END };
@@ -229,6 +230,10 @@ static void run(struct ctl_import *import, const struct ctl_args *args)
     struct mirror mirror;
     const bool is_server = strstr(args->words[0].data, "://") != NULL;
     import->is_export = true;
+    ctl_encryption_prepare_warning(
+        import->ctl, args,
+        is_server ? "the target stores plaintext, unless it has encryption of its own"
+                  : "an RDB file is plaintext: pipe `kvctl export -` into a tool such as age");
     mirror_init(&mirror, import, args);
     (is_server ? export_server : export_file)(&mirror, args);
     if (import->exit == CTL_DONE) {

@@ -3,6 +3,7 @@
 
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/copy/mirror.h"
+#include "client/kvctl/ctl_encryption.h"
 
 bool ctl_import_connect(struct ctl_import *import)
 {
@@ -19,6 +20,9 @@ bool ctl_import_connect(struct ctl_import *import)
                   "/N in the URL, and --db with 0 to 15; omit both to import all databases");
     }
     if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
+    if (import->exit == CTL_DONE && !import->is_export && import->ctl->plaintext_warning != NULL &&
+        ctl_encryption_is_off(import->ctl))
+        ctl_encryption_warn(import->ctl);
     return import->exit == CTL_DONE;
 }
 
@@ -28,10 +32,10 @@ bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
     static const char *const names[] = {"redis://HOST:PORT", "a file in RDB format",
                                         "a backup or an archive"};
     static const enum ctl_import_source owners[CTL_OPTION_COUNT] = {
-        [CTL_AT] = CTL_IMPORT_BACKUP,          [CTL_REV] = CTL_IMPORT_BACKUP,
-        [CTL_RESUME_TTLS] = CTL_IMPORT_BACKUP, [CTL_IDENTITY] = CTL_IMPORT_BACKUP,
-        [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,    [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP,
-        [CTL_SKIP_CORRUPT] = CTL_IMPORT_BACKUP};
+        [CTL_AT] = CTL_IMPORT_BACKUP,           [CTL_REV] = CTL_IMPORT_BACKUP,
+        [CTL_RESUME_TTLS] = CTL_IMPORT_BACKUP,  [CTL_IDENTITY] = CTL_IMPORT_BACKUP,
+        [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,     [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP,
+        [CTL_SKIP_CORRUPT] = CTL_IMPORT_BACKUP, [CTL_PLAINTEXT] = CTL_IMPORT_BACKUP};
     static const bool is_common[CTL_OPTION_COUNT] = {
         [CTL_SOURCE_DB] = true, [CTL_PREFIX] = true, [CTL_PRUNE] = true,
         [CTL_DRY_RUN] = true,   [CTL_FORCE] = true,  [CTL_YES] = true};
@@ -60,5 +64,8 @@ static void import_any(struct ctl_import *import, const struct ctl_args *args)
 
 enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
 {
+    if (ctl_is_given(args, CTL_IDENTITY))
+        ctl_encryption_prepare_warning(
+            ctl, args, "this cluster stores plaintext: see docs/operating/encryption.md");
     return ctl_import_run(ctl, args, import_any);
 }
