@@ -120,6 +120,8 @@ enum wire_type {
     WIRE_FANOUT_REPLY = 108,
     /* Invalidations for a client of the receiver, see node/pubsub/tracking/tracking_remote.h. */
     WIRE_TRACKING = 109,
+    /* The sender encrypts its data, from WIRE_LEVEL_FINALIZE on, see node/replication/plaintext_guard.h. */
+    WIRE_ENCRYPTED = 115,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

@@ -6,12 +6,26 @@
 
 #include "client/kv.h"
 #include "node/replication/log_backoff.h"
+#include "node/replication/plaintext_guard.h"
 #include "node/server/host/host_log.h"
 #include "raft/wire.h"
 
 #define RETRY_MS 1000u
 #define LOG_INTERVAL_MS 15000u
 #define LOG_INTERVAL_MAX_MS 600000u
+
+/* False also if the node does not report its status to this user. */
+static bool is_encrypted(struct kv *kv)
+{
+    const struct kv_bytes name = kv_text("KV.STATUS");
+    const struct kv_reply *reply = NULL;
+    if (kv_command(kv, KV_READ, &name, 1, &reply) != KV_OK || reply == NULL) return false;
+    for (size_t i = 0; i < reply->count; i += 2) {
+        const struct kv_reply *field = &reply->items[i];
+        if (field->type == KV_STRING && strcmp(field->data, "encryption_key_id") == 0) return true;
+    }
+    return false;
+}
 
 /* OK: @admission is the cluster's reply. Otherwise @why describes what the node is waiting for. */
 static enum err request_join(struct kv *kv, const struct config *config, uint64_t directory_id,
@@ -22,10 +36,19 @@ static enum err request_join(struct kv *kv, const struct config *config, uint64_
     const struct kv_reply *reply = NULL;
     (void)snprintf(directory, sizeof directory, "%" PRIu64, directory_id);
     (void)snprintf(level, sizeof level, "%u", WIRE_LEVEL);
-    const struct kv_bytes args[] = {kv_text("KV.JOIN"), kv_text(config->name),
-                                    kv_text(config->advertise_peer), kv_text(directory),
-                                    kv_text(level)};
-    const enum kv_err err = kv_command(kv, KV_READ, args, sizeof args / sizeof args[0], &reply);
+    const struct kv_bytes args[] = {
+        kv_text("KV.JOIN"), kv_text(config->name), kv_text(config->advertise_peer),
+        kv_text(directory), kv_text(level),        kv_text(PLAINTEXT_GUARD_OPTION)};
+    const size_t count = sizeof args / sizeof args[0];
+    const bool lacks_key = config->encryption_key_file[0] == 0 && !config->allow_plaintext;
+    enum kv_err err = kv_command(kv, KV_READ, args, lacks_key ? count : count - 1, &reply);
+
+    /* Releases up to 0.5 lack the last argument, so this node decides. */
+    if (lacks_key && err != KV_OK && strstr(kv_message(kv), "wrong number of arguments") != NULL) {
+        *why = PLAINTEXT_GUARD_REASON;
+        if (is_encrypted(kv)) return ERR_AGAIN;
+        err = kv_command(kv, KV_READ, args, count - 1, &reply);
+    }
     *why = kv_message(kv);
     if (err != KV_OK || reply == NULL || reply->data == NULL) return ERR_AGAIN;
     buf_append(admission, reply->data, reply->size);

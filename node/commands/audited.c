@@ -5,13 +5,16 @@
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/server/acl/audit_log.h"
+#include "node/server/acl/login.h"
 #include "node/server/acl/rules.h"
 #include "node/server/session/session.h"
 #include "node/server/util/context.h"
 #include "node/server/util/net.h"
+#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
+#define RECENT_READS_MAX 2048u /* A read that is forgotten early is recorded again. */
 #define BEFORE_SCRIPTS "eval eval_ro load replace"
 
 static bool is_secret_option(struct slice option)
@@ -104,6 +107,56 @@ static bool has_event(const struct command *command, const struct slice *args, u
            (subcommands == NULL || (count > 1 && manual_lists(subcommands, args[1])));
 }
 
+struct recent_read {
+    uint64_t hash, recorded_ms;
+};
+
+void audited_close(struct audited_reads *reads)
+{
+    buf_close(&reads->recent);
+}
+
+bool audited_is_repeated(struct audited_reads *reads, uint64_t hash, uint64_t now_ms)
+{
+    const struct recent_read *list = (const void *)reads->recent.data;
+    const uint64_t count = reads->recent.size / sizeof *list;
+    for (uint64_t i = count; i > 0 && now_ms < list[i - 1].recorded_ms + AUDITED_REPEAT_MS; i--) {
+        if (list[i - 1].hash == hash) return true;
+    }
+    if (count == RECENT_READS_MAX) buf_shift(&reads->recent, sizeof *list);
+    buf_append(&reads->recent, &(struct recent_read){hash, now_ms}, sizeof *list);
+    return false;
+}
+
+static uint64_t mix(uint64_t hash, struct slice text)
+{
+    return hash64_seeded(text.data, text.size, hash);
+}
+
+/* Shows the subcommand, its first argument and the shard. The other arguments may be names of keys. */
+static void note_read(struct core *core, const struct session *session, const char *event,
+                      const struct slice *args, uint32_t count, struct slice outcome)
+{
+    /* A shard serves the request on behalf of a client's session, which has the record. */
+    if (count < 2 || (session->login != NULL && session->login->way == LOGIN_SYSTEM)) return;
+
+    const bool names_shard = count >= 4 && slice_equal_fold(args[count - 2], "shard");
+    struct slice shown[5] = {args[0], args[1]};
+    uint32_t shown_count = 2;
+    if (count > (names_shard ? 4 : 2)) shown[shown_count++] = args[2];
+    if (names_shard) {
+        shown[shown_count++] = args[count - 2];
+        shown[shown_count++] = args[count - 1];
+    }
+
+    /* A rejected request can have any words, so they do not make it a new one. */
+    uint64_t hash = mix(mix(session->id, slice_text(login_name(session))), outcome);
+    if (slice_equal(outcome, slice_text("ok")))
+        hash = mix(mix(hash, args[1]), names_shard ? args[count - 1] : slice_text(""));
+    if (!audited_is_repeated(core->audited_reads, hash, core->now_ms))
+        audit_log_command(core, session, event, shown, shown_count, outcome);
+}
+
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
@@ -111,14 +164,20 @@ void audited_note(struct core *core, const struct session *session, const struct
                                                                  : NULL;
     /* SHUTDOWN succeeds without a reply. */
     struct slice outcome = slice_text(reply.size == 0 && !session->closing ? "forwarded" : "ok");
-    if (command == NULL || !has_event(command, args, count)) return;
+    if (command == NULL || (!has_event(command, args, count) && !command->audits_reads)) return;
     if (slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
-    if (reply.size > 0 && reply.data[0] == '-') {
+    const bool is_error = reply.size > 0 && reply.data[0] == '-';
+    if (is_error) {
         struct slice rest = slice_of(reply.data + 1, reply.size - 1);
         (void)rules_next(&rest, &outcome); /* Only the error code: the rest may echo arguments. */
         if (session->user == NULL) return; /* Unauthenticated clients must not fill the disk. */
-        if (count > 3) count = 3;
     }
+    if (!has_event(command, args, count)) {
+        note_read(core, session, command->audit.event, args, count, outcome);
+        return;
+    }
+
+    if (is_error && count > 3) count = 3;
     if (count > ARGS_MAX) count = ARGS_MAX;
     struct slice *shown = mem_copy(args, count * sizeof *args);
     for (uint32_t at = 0; at < count; at++) {

@@ -9,6 +9,18 @@
 struct core;
 struct session;
 
+/* An archiver reads many times a second. So a read (command.audits_reads) is not recorded again within this time for
+ * the same connection, user, subcommand, shard and outcome. */
+#define AUDITED_REPEAT_MS 600000u
+
+struct audited_reads {
+    struct buf recent; /* struct recent_read, the oldest first. */
+};
+
+void audited_close(struct audited_reads *reads);
+/* Returns whether the read with @hash was recorded recently. Otherwise it counts as recorded now. */
+bool audited_is_repeated(struct audited_reads *reads, uint64_t hash, uint64_t now_ms);
+
 /* Call when a CMD_AUDITED command finishes on this node. @reply is empty if it was forwarded to the leader. */
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply);

@@ -4,6 +4,7 @@
 #ifndef KV_SERVER_CORE_INNER_H
 #define KV_SERVER_CORE_INNER_H
 
+#include "node/commands/audited.h"
 #include "node/commands/catalog.h"
 #include "node/commands/flushes.h"
 #include "node/commands/server/cmd_pause.h"
@@ -32,6 +33,7 @@
 #include "node/replication/outage.h"
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
+#include "node/replication/plaintext_guard.h"
 #include "node/replication/reach.h"
 #include "node/replication/readindex.h"
 #include "node/replication/repair/integrity.h"
@@ -80,6 +82,7 @@ struct call;
     MODULE(outage, outage)                                                                         \
     MODULE(skew, skew)                                                                             \
     MODULE(reach, reach)                                                                           \
+    MODULE(plaintext_guard, plaintext_guard)                                                       \
     MODULE(pings, pings)                                                                           \
     MODULE(queries, queries)                                                                       \
     MODULE(feeds, feeds)                                                                           \
@@ -88,6 +91,7 @@ struct call;
     MODULE(stages, stages)                                                                         \
     MODULE(catalog, catalog)                                                                       \
     MODULE(flushes, flushes)                                                                       \
+    MODULE(audited_reads, audited_reads)                                                           \
     MODULE(scripts, scripts)                                                                       \
     MODULE(commandstats, commandstats)                                                             \
     MODULE(latency_monitor, latency_monitor)                                                       \

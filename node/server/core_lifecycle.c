@@ -265,6 +265,7 @@ void core_destroy(struct core *core)
     doctor_destroy(core);
     core_access_close(core);
     flushes_close(core->flushes);
+    audited_close(core->audited_reads);
     workload_close(core);
     commandstats_close(core->commandstats);
     monitors_close(core);

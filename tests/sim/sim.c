@@ -15,6 +15,7 @@
 #include "tests/sim/check_majority.h"
 #include "tests/sim/sim_decay.h"
 #include "tests/sim/sim_fault.h"
+#include "tests/sim/sim_keys.h"
 
 #define WALL_START_MS 1700000000000u
 #define SPINS_MAX 5000u
@@ -293,6 +294,7 @@ bool sim_start(struct sim *sim, uint32_t id)
     node->compactions = 0;
     sim->counts.starts++;
     (void)sim_disk_turn(&node->disk, sim->now);
+    node->config.allow_plaintext = sim->options.encrypted; /* The second node has no key. */
     node->core = core_create(&node->config, &node->disk.disk, &node->net, sim_below(sim, ~0ull));
     const enum err err = start_core(node);
     sim_note(sim, "n%u starts: %s %s", number + 1, err_name(err), node->message);
@@ -401,6 +403,7 @@ static void check_node(struct sim *sim, struct sim_node *node)
         core_check(node->core);
     }
     note_counts(node);
+    sim_keys_turn(sim, node);
     sim_decay_turn(sim, node);
     check_log_turn(sim, node);
     check_majority_turn(sim, node);

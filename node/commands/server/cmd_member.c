@@ -16,6 +16,7 @@
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/replication/membership/member_successor.h"
+#include "node/replication/plaintext_guard.h"
 #include "node/server/util/context.h"
 #include "node/sharding/control/control_verdict.h"
 #include "raft/guard.h"
@@ -778,6 +779,8 @@ static void list_members(struct request *request)
         const struct conf_change *row = &request->view.rows[i];
         const char *note = member_reconcile_why(request->core, row->id);
         if (!is_joining(request, row)) continue;
+        if (row->state == CONF_CHANGE_EXPECTED && note[0] == 0)
+            note = plaintext_guard_note(request->core, row->id);
         if (note[0] == 0) note = "start it with --join";
         put_row(eval, row, "", "expected", false, note);
     }
@@ -826,6 +829,12 @@ static void join(struct request *request)
     uint64_t level = 0;
     const struct slice name = eval->args[1];
     const struct slice address = eval->args[2];
+    const bool lacks_key = eval->count == 6 &&
+                           slice_equal_fold(eval->args[5], PLAINTEXT_GUARD_OPTION);
+    if (eval->count > 5 && !lacks_key) {
+        (void)eval_syntax_error(eval);
+        return;
+    }
     if (!eval_uint(eval, 3, &directory_id) || !eval_uint(eval, 4, &level)) return;
     if (!read_member(eval, name, address, &member)) return;
     if (level < WIRE_LEVEL_MEMBERS || level > WIRE_LEVEL_MAX || directory_id == 0) {
@@ -843,6 +852,8 @@ static void join(struct request *request)
     }
     if (row == NULL) {
         reply_wait(request, name, address, find_non_member(request, name));
+    } else if (lacks_key && !plaintext_guard_admit(request->core, row->id)) {
+        (void)eval_error(eval, "WAIT " PLAINTEXT_GUARD_REASON);
     } else if (row->state == CONF_CHANGE_EXPECTED && !may_write(request)) {
         /* A claim is valid only if it can be written to the log. */
         (void)eval_error(

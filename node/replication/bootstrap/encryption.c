@@ -1,5 +1,6 @@
 #include "node/replication/bootstrap/encryption.h"
 
+#include "node/replication/bootstrap/admission.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/restore.h"
 #include "storage/base/mem.h"
@@ -7,7 +8,8 @@
 
 #define GUIDE "docs/operating/encryption.md"
 
-/* ERR_EXISTS if @folder has a file that an interrupted creation of the keyring does not explain. */
+/* ERR_EXISTS if @folder has a file that an interrupted creation of the keyring does not explain, nor a request to
+ * join without a key. admission_begin() replaces the file of that request, which it can no longer read. */
 static enum err check_empty(struct disk *disk, const char *folder)
 {
     struct buf names = {0};
@@ -15,7 +17,9 @@ static enum err check_empty(struct disk *disk, const char *folder)
     for (uint64_t at = 0; err == OK && at < names.size;) {
         const char *name = (const char *)names.data + at;
         at += strlen(name) + 1;
-        if (strcmp(name, "LOCK") != 0 && strcmp(name, KEYRING_FILE ".tmp") != 0) err = ERR_EXISTS;
+        if (strcmp(name, "LOCK") != 0 && strcmp(name, KEYRING_FILE ".tmp") != 0 &&
+            strcmp(name, ADMISSION_FILE) != 0)
+            err = ERR_EXISTS;
     }
     buf_close(&names);
     return err == ERR_NOT_FOUND ? OK : err;

@@ -78,7 +78,7 @@ struct config {
     char requirepass[CONFIG_SECRET_MAX + 1];
     char acl_file[CONFIG_PATH_MAX];
     char audit[CONFIG_PATH_MAX];
-    bool insecure;
+    bool insecure, allow_plaintext;
     bool is_excepted;          /* The host has set insecure by itself (exposure.h), */
     uint32_t public_listeners; /* and found that other machines reach these: a bit for each. */
     char http_password[CONFIG_SECRET_MAX + 1];

@@ -27,6 +27,8 @@ const struct row config_rows[] = {
         "a path of at most 1023 bytes"),
     FILE_ROW(encryption_key_file, "encryption-key-file",
              "master key for encryption at rest, as `openssl rand -hex 32` writes it"),
+    ROW(allow_plaintext, KIND_FLAG, "allow-plaintext", "no",
+        "let a new node without encryption-key-file join an encrypted cluster", "yes or no"),
     ROW(client, KIND_LISTENER, "client", "127.0.0.1:6379",
         "listener for standalone clients: any node accepts any command", ADDRESS_VALUES " or off"),
     ROW(unix_socket, KIND_FILE, "unixsocket", "none",

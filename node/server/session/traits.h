@@ -225,6 +225,7 @@ struct command {
     struct {
         const char *event, *subcommands;
     } audit;
+    bool audits_reads; /* The other subcommands cause it too, without repetitions (audited.h). */
     /* ACL categories, separated by spaces, instead of that of its group. */
     const char *categories;
     /* Redis' flags for the first key. NULL: "RW access update" for a write, "RO access" for a read. */

@@ -88,6 +88,7 @@ struct core {
     struct outage *outage;
     struct skew *skew;
     struct reach *reach;
+    struct plaintext_guard *plaintext_guard;
     struct pings *pings;
     struct fanout *fanout;
     struct queries *queries;
@@ -104,6 +105,7 @@ struct core {
     struct monitors *monitors; /* NULL while no client runs MONITOR. */
     struct catalog *catalog;
     struct flushes *flushes;
+    struct audited_reads *audited_reads;
     struct scripts *scripts;
     struct commandstats *commandstats;
     struct latency_monitor *latency_monitor;
