@@ -467,6 +467,18 @@ groups:
             Keep the previous key, and do not restart the node: it may fail to start. `kvctl doctor` shows the node, and
             its log has the error. Fix the file, which must list that key, and the node reloads it.
 
+      - alert: FlashKVPartlyEncrypted
+        expr: |
+          count by (flashkv_cluster) (flashkv_encryption_enabled == 0)
+          and on (flashkv_cluster) flashkv_encryption_enabled == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Only some nodes encrypt their data.
+          description: "{{ $value }} of the nodes of {{ $labels.flashkv_cluster }} store plaintext."
+          action: >-
+            `kvctl doctor` names them. Replace each with a node that has `encryption-key-file`, and erase its volume.
+
       # The backup alerts use the lowest value, because a lagging node has not applied the latest report.
       - alert: FlashKVArchiveStale
         expr: |

@@ -55,7 +55,7 @@ def well(node):
     zero = """disk_full disk_full_here index_full uncertain_total connections_refused_total elections_won_total
         log_write_pending_seconds damaged_ranges quarantined damage_found_total log_groups_repaired_total
         watches_compacted_total clock_apart_seconds tls_files_refused index_memory_max_bytes garbage_bytes
-        encryption_key_update_failing refusals_total{reason="no_leader"} findings{severity="critical"}"""
+        encryption_enabled encryption_key_update_failing refusals_total{reason="no_leader"} findings{severity="critical"}"""
     return {
         "up": 1,
         **{f"flashkv_{name}": 0 for name in zero.split()},
@@ -204,6 +204,8 @@ ILL = [
     Case("leaders-clock", {node: {"flashkv_clock_apart_seconds": 5} for node in NODES[1:]}, "ClocksApart", value="5s"),
     Case("last-week", {"*": certificate(7)}, "CertificateEndsSoon", value="7d 0h 0m 0s"),
     Case("bad-files", {"node3": {"flashkv_tls_files_refused": 1}}, "CertificateRefused"),
+    Case("partly-encrypted", {node: {"flashkv_encryption_enabled": int(node == "node3")} for node in NODES},
+         "PartlyEncrypted", value="2"),
     Case("bad-key", {"node3": {"flashkv_encryption_key_update_failing": 1}}, "EncryptionKeyUpdateFailing"),
     Case("archiver-stopped", {"*": archive_age(600)}, "ArchiveStale", value="10m 0s"),
     Case("archiver-forgotten", {"*": archive_age(2 * DAY)}, "ArchiveStale", value="2d 0h 0m 0s"),
@@ -250,6 +252,7 @@ NEAR = [
     Case("near-clocks", {"node3": {"flashkv_clock_apart_seconds": 1.5}}, "ClocksApart"),
     Case("three-weeks", {"*": certificate(21)}, "CertificateEndsSoon"),
     Case("half-copied", {"*": {"flashkv_tls_files_refused": between(10, 12, 1, 0)}}, "CertificateRefused"),
+    Case("all-encrypted", {"*": {"flashkv_encryption_enabled": 1}}, "PartlyEncrypted"),
     Case("key-being-copied", {"*": {"flashkv_encryption_key_update_failing": between(10, 12, 1, 0)}}, "EncryptionKeyUpdateFailing"),
     Case("stale-follower", {"*": archive_age(65), "node3": archive_age(600)}, "ArchiveStale"),
     Case("daily-backup", {"*": {"flashkv_backup_age_seconds": DAY + 3600}}, "BackupStale"),
