@@ -97,6 +97,7 @@ class Case(test_doctor.Case):
         self.addCleanup(shutil.rmtree, self.folder)
         self.key = secrets.token_hex(32)
         self.key_file = self.folder / "master key"
+        self.key_file.touch(0o600)
         self.key_file.write_text(self.key + "\n")
 
     def cluster(self, count=1, kind=Cluster, **options):
@@ -112,6 +113,7 @@ class Case(test_doctor.Case):
     def put_keys(self, *keys, encoding="ascii"):
         """Switches a symbolic link, as Kubernetes does to update a Secret."""
         target, link = self.folder / secrets.token_hex(8), self.folder / "link"
+        target.touch(0o600)
         target.write_text("".join(key + "\n" for key in keys), encoding)
         link.symlink_to(target)
         link.replace(self.key_file)
@@ -275,7 +277,8 @@ class Rotation(Case):
             cluster.start()
             load.wait_ok(100)
             load.check(cluster.nodes)
-        self.assertIn(f"encryption_key_id:{key_id(third)}\r\nencryption_data_keys:3", down.call("INFO").decode())
+        wait_until("the retired keys are dropped", lambda:
+                   f"encryption_key_id:{key_id(third)}\r\nencryption_data_keys:1\r" in down.call("INFO").decode(), PATIENCE)
         self.assertIn(b"encryption_enabled 1", down.http("/metrics")[1])
         down.kill()
         self.key_file.write_text(f"{self.key}\n{second}\n")
@@ -483,7 +486,7 @@ class Tools(Case):
         archive.stream(cluster, "--recipient", KEYS[0][0]).wait_for().stop()
         done = cluster.kvctl("backup", "restore", backup, "--identity", archive.identity, "--data", self.folder / "plain",
                              "--name", "plain")
-        self.assertIn("the directory is not encrypted", done.stdout)
+        self.assertIn("the directory is not encrypted", done.stderr)
         for source in backup, archive.url:
             node.kill()
             shutil.rmtree(node.data)

@@ -83,6 +83,26 @@ class Sharded(RollingUpgrade):
                     self.assertAlmostEqual(86400, node.call("TTL", key, timeout=60), delta=900)
 
 
+class EncryptedMembers(test_encryption.Case):
+    def test_a_node_without_a_key_does_not_join_and_a_reencrypted_one_rolls_back(self):
+        cluster, key = self.cluster(start=False), secrets.token_hex(32)
+        old = cluster.nodes[0]
+        old.bin = RELEASE_0_5
+        data.fill(cluster.start().leader(), "k", 200, 2000)
+        new = cluster.joiner("node2")
+        cluster.member("ADD", new.name, f"{new.host}:{new.peer_port}", "LEARNER")
+        new.start({test_encryption.OPTION: None})
+        wait_until("the node waits", lambda: "this node has no key" in new.log())
+        new.kill()
+
+        new.start({test_encryption.OPTION: self.key_file}).wait_serving(60)
+        self.put_keys(key, self.key)
+        wait_until("the key is dropped", lambda: "depends on a retired key any more" in new.log(), 60)
+        self.assertEqual(0, new.terminate())
+        new.bin = RELEASE_0_5
+        data.verify(new.start().wait_serving(60), "k", 200, 2000)
+
+
 class Files(test_encryption.Case):
     def test_0_5_opens_what_today_has_compacted_rotated_and_backed_up(self):
         cluster, key = self.cluster(start=False, max_value="64mb", retention="256kb", **PATIENT), secrets.token_hex(32)
