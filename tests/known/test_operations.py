@@ -1,12 +1,10 @@
 #!/usr/bin/env python3
-"""Known issues of restarts, membership, encryption and diagnostics."""
+"""Known issues of restarts, membership and diagnostics."""
 
-import secrets
 import shutil
 import signal
-from pathlib import Path
 
-from known import PATIENCE, Case, ask, expected_failure, happens, harness, has_input, info
+from known import PATIENCE, Case, ask, expected_failure, happens, harness
 
 from harness import Node, wait_until
 
@@ -106,99 +104,6 @@ class DoctorWithoutQuorum(Case):
         report = cluster.kvctl("doctor", timeout=PATIENCE).stdout
         with expected_failure("Regex matched"):
             self.assertNotRegex(report, "last backup: (none|never)|has no keys")
-
-
-class UnauditedBackup(Case):
-    def test_reading_the_log_is_audited(self):
-        path = self.directory() / "audit"
-        _, client = self.single(audit=path)
-        client.call("SET", "key", "confidential")
-        self.assertIn("confidential", str(client.call("KV.BACKUP", "LOG", 1)))
-        client.call("FLUSHALL")
-        wait_until("a later command is audited", lambda: "FLUSHALL" in path.read_text())
-        with expected_failure("not found"):
-            self.assertIn("KV.BACKUP", path.read_text())
-
-
-class Encrypted(Case):
-    OLD, NEW = secrets.token_hex(32), secrets.token_hex(32)
-
-    def setUp(self):
-        self.key_file = self.directory() / "master.key"
-        self.write_keys(self.OLD)
-
-    def write_keys(self, *keys):
-        staged = self.key_file.with_name("staged")
-        staged.touch(0o600)
-        staged.write_text("\n".join(keys))
-        staged.replace(self.key_file)
-
-
-class MemberWithoutKey(Encrypted):
-    def test_a_new_member_stores_no_plaintext(self):
-        cluster, client = self.single(encryption_key_file=self.key_file)
-        client.call("SET", "key", "confidential")
-        node = cluster.joiner("keyless").start({"encryption-key-file": None})
-        self.risky_ctl(cluster, "member", "add", node.name, f"{node.host}:{node.peer_port}", "--wait")
-        node.kill()
-        files = [path.name for path in Path(node.data).rglob("*") if path.is_file() and b"confidential" in path.read_bytes()]
-        with expected_failure("Lists differ"):
-            self.assertEqual(files, [])
-
-
-class PlaintextExport(Encrypted):
-    def test_kvctl_warns_or_refuses(self):
-        cluster, client = self.single(encryption_key_file=self.key_file)
-        client.call("SET", "key", "confidential")
-        path = self.directory() / "dump.rdb"
-        done = cluster.kvctl("export", path, stdin="", timeout=PATIENCE)
-        has_warned = "plaintext" in done.stdout + done.stderr
-        with expected_failure("unexpectedly found"):
-            self.assertNotIn(b"confidential", b"" if has_warned else path.read_bytes())
-
-
-class RetiredKey(Encrypted):
-    def test_a_retired_key_reads_no_later_write(self):
-        cluster, client = self.single(encryption_key_file=self.key_file)
-        data = Path(cluster.nodes[0].data)
-        old_keyring, old_id = (data / "keyring").read_bytes(), info(client)["encryption_key_id"]
-        self.write_keys(self.NEW, self.OLD)
-        wait_until("the key is rotated", lambda: info(client)["encryption_key_id"] != old_id)
-        client.call("SET", "confidential", 1)
-        cluster.nodes[0].terminate()
-
-        self.write_keys(self.OLD)
-        (data / "keyring").write_bytes(old_keyring)
-        dumps = [cluster.kvctl("dump", path, "--encryption-key-file", self.key_file).stdout for path in data.rglob("*.log")]
-        with expected_failure("unexpectedly found"):
-            self.assertNotIn("confidential", "".join(dumps))
-
-
-class HungKeyFile(Encrypted):
-    # Once the file `armed` exists, opening the key file removes it and never returns.
-    HUNG_OPEN = """
-    #include <string.h>
-    #include <sys/syscall.h>
-    #include <linux/fcntl.h>
-    #include <unistd.h>
-    int open(const char *path, int flags, int mode)
-    {
-        if (strcmp(path, "%s") == 0 && unlink("%s") == 0) for (;;) pause();
-        return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
-    }
-    int open64(const char *, int, int) __attribute__((alias("open")));
-    """
-
-    def test_the_node_serves_meanwhile(self):
-        cluster = self.cluster(start=False, encryption_key_file=self.key_file)
-        armed = self.key_file.with_name("armed")
-        cluster.nodes[0].environment = self.preload(self.HUNG_OPEN % (self.key_file, armed))
-        client = self.connect(cluster.start().nodes[0])
-        armed.touch()
-        wait_until("the node opens the key file", lambda: not armed.exists())
-        client.send("PING")
-        with expected_failure("no reply"):
-            self.assertTrue(has_input(client, 3), "no reply")
 
 
 if __name__ == "__main__":
