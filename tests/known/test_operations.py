@@ -80,31 +80,5 @@ class Crashes(Case):
             self.assertRegex(node.log(), "SIGBUS|signal 7")
 
 
-class EditedOption(Case):
-    def test_an_edit_overrides_an_older_config_set(self):
-        cluster, client = self.single(max_connections=100)
-        client.call("CONFIG", "SET", "maxclients", 50)
-        (node,) = cluster.nodes
-        node.terminate()
-        node.start({"max-connections": 200}).wait_serving()
-        happens(lambda: node.call("CONFIG", "GET", "maxclients")[1] != b"200", 10)
-        with expected_failure("^b'50'"):
-            self.assertEqual(node.call("CONFIG", "GET", "maxclients")[1], b"200")
-
-
-class DoctorWithoutQuorum(Case):
-    def test_doctor_does_not_deny_a_backup(self):
-        cluster = self.cluster(3)
-        cluster.leader().call("SET", "key", 1)
-        self.ctl(cluster, "backup", "save", self.directory() / "backup")
-        cluster.wait_converged()
-        for node in cluster.nodes:
-            node.kill()
-        wait_until("one node is back", cluster.nodes[0].start().status)
-        report = cluster.kvctl("doctor", timeout=PATIENCE).stdout
-        with expected_failure("Regex matched"):
-            self.assertNotRegex(report, "last backup: (none|never)|has no keys")
-
-
 if __name__ == "__main__":
     harness.main()

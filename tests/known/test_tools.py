@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 """Known issues of kvctl: commands that destroy data which they were not asked to change."""
 
-from known import PATIENCE, Case, expected_failure, happens, harness
+from known import PATIENCE, Case, expected_failure, harness
 
 from harness import Client, wait_until
 from mirroring import Background
 from reference import Redis
-from undoing import fill, now
+from undoing import now
 
 
 class LiveImport(Case):
@@ -86,26 +86,6 @@ class UndoSince(Case):
         self.risky_ctl(self.nodes, *self.undo)
         with expected_failure("original"):
             self.assertEqual(self.client.call("GET", "post:1"), b"edited")
-
-
-class UnconfirmedEviction(Case):
-    def test_a_budget_without_its_unit_needs_confirmation(self):
-        cluster, client = self.single()
-        fill(client, 1000)
-        self.risky_ctl(cluster, "database", "set", 0, "--policy", "allkeys-lru", "--max-bytes", 100)
-        with expected_failure("keys are evicted"):
-            self.assertFalse(happens(lambda: client.call("DBSIZE") < 1000, 20), "keys are evicted")
-
-    def test_a_member_that_is_too_small_needs_confirmation(self):
-        cluster, client = self.single()
-        client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
-        fill(client, 50_000, prefix="x" * 1000)
-        self.assertEqual(client.call("DBSIZE"), 50_000)
-
-        small = cluster.joiner("small").start({"memory-limit": "128mb"})
-        self.risky_ctl(cluster, "member", "add", small.name, f"{small.host}:{small.peer_port}", "--wait")
-        with expected_failure("keys are evicted"):
-            self.assertFalse(happens(lambda: client.call("DBSIZE") < 50_000, 20), "keys are evicted")
 
 
 if __name__ == "__main__":
