@@ -135,7 +135,7 @@ void txn_reader_init_partial(struct txn_reader *reader, struct source *source, u
                                   .streams = keydir_create(0),
                                   .decisions = keydir_create(0),
                                   .intents = keydir_create(0),
-                                  .large.wall_ms = now.wall_ms,
+                                  .large = {.wall_ms = now.wall_ms, .is_large = true},
                                   .is_partial = true};
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         reader->databases[database] = (uint8_t)database;
@@ -521,6 +521,7 @@ static void read_part(struct txn_reader *reader, struct effect effect, struct tx
         reader->flushed_by_key = 0;
     }
     if (is_commit) {
+        part->is_large = true;
         reader->large = *part;
         reader->large.marker = reader->large.marker_name = (struct slice){0};
         reader->is_rolling = true;

@@ -21,6 +21,7 @@ struct txn_part {
     /* Orders the changes of a key in different shards: it is higher in each later owner of the slot. */
     uint64_t epoch;
     bool is_distributed;
+    bool is_large; /* Its transaction has further parts in this shard. */
     bool
         is_untimed; /* It resolves an intent without the time of the commit, as release 0.3 does. */
     bool has_joined_decision;

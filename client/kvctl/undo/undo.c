@@ -6,6 +6,11 @@
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
 #include "client/kvctl/undo/undo_conflicts.h"
+#include "client/kvctl/undo/undo_copy.h"
+#include "client/kvctl/undo/undo_filter.h"
+#include "client/kvctl/undo/undo_find.h"
+#include "client/kvctl/undo/undo_log.h"
+#include "client/kvctl/undo/undo_repeat.h"
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
@@ -32,12 +37,18 @@ bool undo_check(struct undo *undo, enum err err)
 
 /* ---- the marker ------------------------------------------------------------------------------ */
 
+static void write_marker(struct undo *undo, bool is_complete)
+{
+    undo->run.is_complete = is_complete;
+    const struct target_checkpoint checkpoint = undo_run_encode(&undo->run);
+    (void)target_commit(&undo->mirror.target, &checkpoint); /* A failure is sticky. */
+}
+
 static void begin_writing(struct undo *undo)
 {
-    const struct target_checkpoint checkpoint = undo_run_encode(&undo->run);
     undo->is_writing = undo->import->can_resume = true;
     (void)target_claim(&undo->mirror.target);
-    (void)target_commit(&undo->mirror.target, &checkpoint); /* A failure is sticky. */
+    write_marker(undo, false);
 }
 
 /* Connects. Sets undo.run from the marker of an interrupted undo with the same command line, if there is one. */
@@ -168,6 +179,8 @@ static void apply_plan(struct undo *undo, uint64_t total)
     undo_write(undo, total);
     undo_copy_verify(undo, total);
     undo_copy_check_saved(undo);
+    if (!undo->is_rejected && undo_report_count(undo).counts[UNDO_KEEPS] == 0)
+        write_marker(undo, true);
     /* The marker of an interrupted undo stays until that is finished. */
     if (!undo->is_rejected || !undo->is_resumed) target_finish(&undo->mirror.target, false);
 }
@@ -179,15 +192,19 @@ static void execute(struct undo *undo)
     const uint64_t given_ms = undo->run.mistake_ms;
     if (!open_target(undo) || !make_plan(undo)) return;
     const uint64_t total = planned->counts[UNDO_RESTORES] + planned->counts[UNDO_DELETES] +
-                           (undo->choice != UNDO_OVERWRITE ? planned->unsaved_count : 0);
+                           (undo->import->choice != CONFLICT_OVERWRITE ? planned->unsaved_count
+                                                                       : 0);
     undo_report_plan(undo);
     if (undo->is_rejected && !import->is_dry_run) undo_conflicts_require_choice(undo);
     if (!room_check(&undo->mirror.copy.room, false) || import->is_dry_run) return;
 
+    /* Even a run that changes nothing ends the mistake for its repetitions. */
+    const bool needs_record = undo->kind == UNDO_SINCE && !undo->is_repeated &&
+                              import->is_confirmed;
     if (total > 0) import->exit = ctl_confirm(import->ctl, import->is_confirmed, "Undo it?");
     /* Only a warning that the user has seen is confirmed. */
     import->is_confirmed = undo->mirror.copy.room.evicting != 0;
-    if (total > 0 || undo->is_resumed) apply_plan(undo, total);
+    if (total > 0 || undo->is_resumed || needs_record) apply_plan(undo, total);
     if (undo->is_resumed && total == 0 && may_mean_later_changes(undo, given_ms))
         ctl_import_fail(
             import, CTL_REFUSED, "undo",
@@ -196,6 +213,7 @@ static void execute(struct undo *undo)
     if (import->exit != CTL_DONE) return;
     undo_report_result(undo);
     undo_conflicts_require_choice(undo);
+    undo_repeat_check_intent(undo, given_ms);
 }
 
 /* Parses "[commit=][SHARD:]REVISION". */
@@ -219,12 +237,8 @@ static void parse_options(struct undo *undo, const struct ctl_args *args)
     struct ctl_import *import = undo->import;
     const char *argument = (const char *)undo->argument.data;
     const struct kv_bytes prefix = args->options[CTL_SAVE_CONFLICTS];
-    if (ctl_is_given(args, CTL_KEEP_NEWER)) undo->choice = UNDO_KEEP_NEWER;
-    if (ctl_is_given(args, CTL_OVERWRITE)) undo->choice = UNDO_OVERWRITE;
     undo->save_prefix = slice_of(prefix.data, prefix.size);
 
-    if (ctl_is_given(args, CTL_KEEP_NEWER) && ctl_is_given(args, CTL_OVERWRITE))
-        ctl_import_fail(import, CTL_USAGE, "usage", "give either --keep-newer or --overwrite");
     if (prefix.data != NULL &&
         (prefix.size == 0 || dataset_has_prefix(undo->save_prefix, slice_text(CTL_IMPORT_PREFIX))))
         ctl_import_fail(import, CTL_USAGE, "usage",
@@ -260,6 +274,7 @@ static void run(struct ctl_import *import, const struct ctl_args *args, enum und
     if (import->exit == CTL_DONE) execute(undo);
     undo_log_close(undo);
     undo_plan_clear(undo);
+    undo_filter_close(undo);
     buf_close(&undo->batch);
     buf_close(&undo->name);
     mirror_close(&undo->mirror);

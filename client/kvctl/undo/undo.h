@@ -22,9 +22,6 @@
 /* The values are part of the marker's name. */
 enum undo_kind { UNDO_FLUSH, UNDO_KEY, UNDO_SINCE, UNDO_COMMIT };
 
-/* What the user has chosen for conflicts. */
-enum undo_choice { UNDO_NO_CHOICE, UNDO_KEEP_NEWER, UNDO_OVERWRITE };
-
 /* What the marker records, so that a repeated command continues the same undo. */
 struct undo_run {
     uint64_t start_ms; /* Identifies the undo, across interruptions. */
@@ -32,7 +29,20 @@ struct undo_run {
     uint64_t revision; /* Of a part of the mistake in this shard; 0 for UNDO_SINCE. */
     uint8_t shard;
     bool is_flush;
-    bool is_own; /* It had the same command line. This is not stored. */
+    bool is_complete; /* It has ended, and no key was kept or held. */
+    bool is_own;      /* It had the same command line. This is not stored. */
+};
+
+/* What undo_repeat_survey() has found in the logs. */
+struct undo_since {
+    struct undo_run first;     /* The earliest run with the same mistake; or all zero. */
+    uint16_t flushed, swapped; /* The databases that the mistake has changed without naming keys. */
+    bool has_later_changes;    /* Clients have changed selected keys since the undo began. */
+};
+
+/* Identifies a transaction in all shards. */
+struct txn_name {
+    uint8_t bytes[1 + INTENT_ID_SIZE];
 };
 
 struct undo_shard {
@@ -81,16 +91,21 @@ struct undo_key {
     bool exists : 1;             /* In the cluster, when the key was compared. */
     bool is_distinctive : 1; /* Its contents then were too long to equal another key's by chance. */
     bool is_new : 1;         /* It has no old value, so the undo deletes it. */
-    bool is_undone : 1;      /* An earlier undo of this mistake has written it. */
-    bool is_changed : 1;     /* A client has changed it since the mistake, or since that undo. */
-    bool is_held : 1;        /* See undo_conflicts_update(). */
-    bool is_saved : 1;       /* Its losing value is under the prefix. */
+    bool is_undone : 1;  /* An earlier undo of this mistake has written it, or had no need to. */
+    bool is_changed : 1; /* A client has changed it since the mistake, or since that undo. */
+    bool is_held : 1;    /* See undo_conflicts_update(). */
+    bool
+        is_mistaken : 1; /* If a repeated undo compares states: the log has a change by the mistake. */
+    bool has_excluded_data : 1; /* See undo_filter.h. */
+    bool is_lock : 1;           /* It is restored as one. */
+    bool is_saved : 1;          /* Its losing value is under the prefix. */
 };
 
 enum undo_action { UNDO_RESTORES, UNDO_DELETES, UNDO_KEEPS, UNDO_LEAVES, UNDO_ACTIONS };
 
 struct undo_totals {
     uint64_t key_count, conflict_count, held_count, counts[UNDO_ACTIONS];
+    uint64_t filtered_count; /* Keys that are held because of undo_key.has_excluded_data. */
     uint64_t saved_count, unsaved_count; /* Losing values, with --save-conflicts. */
 };
 
@@ -100,15 +115,19 @@ struct undo {
     struct slice argument;    /* The key, the time or the position. */
     struct undo_run position; /* UNDO_COMMIT: its revision, and its shard or SHARD_NONE. */
     uint32_t databases;       /* A bit for each one that --db selects. */
-    enum undo_choice choice;
     struct slice save_prefix; /* Empty: losing values are not saved. */
     struct undo_run run;
-    bool is_resumed;
+    bool is_resumed;    /* The marker of an interrupted run exists. */
+    bool is_repeated;   /* UNDO_SINCE: it does not, but the logs show an earlier run. */
+    bool was_completed; /* An earlier run of this command line has left nothing to do. */
+    struct undo_since since;
+    struct undo_filter *filter; /* NULL: all keys are selected. */
     char message[ERR_MESSAGE_SIZE];
 
     /* The source and the target. Its shards are loaded only if undo_compares_states(). */
     struct mirror mirror;
     char cluster[17];
+    uint64_t storage_id;    /* Of all shards. It seeds the names of pins. */
     struct cut start;       /* The shards' logs when the command began. */
     struct source_set *set; /* NULL with reads_nodes. */
     bool reads_nodes;       /* Old values come from the nodes, not from a backup. */
@@ -121,6 +140,8 @@ struct undo {
     struct keydir *cutovers; /* A struct undo_cutover for each migration id. */
     bool has_released;       /* A shard has released slots since the shards were listed. */
     uint64_t gap_ms; /* Changes may be missing from the logs from this time on; 0: none are. */
+    uint64_t
+        gap_end_ms; /* After undo_log_scan(): none are missing after this time; 0: none at all. */
     bool is_planned, is_writing;
 
     struct txn_part mistake; /* The part that was found, with the databases of all parts. */
@@ -133,7 +154,7 @@ struct undo {
     uint32_t swapped; /* The databases that the mistake has swapped, as far as any source shows. */
     /* Those of the mistake. For UNDO_SINCE: only those that were committed but not resolved at the start. */
     struct keydir *transactions;
-    /* The transactions that have written the marker of an undo, each with its struct undo_run; or NULL. */
+    /* The transactions that have written the marker of an undo, each with its struct undo_run. */
     struct keydir *batches;
 
     struct keydir *plan[SPACE_DATABASES]; /* The revision is a position in keys. NULL: empty. */
@@ -154,6 +175,14 @@ static inline bool undo_compares_states(const struct undo *undo)
 {
     return undo->kind == UNDO_SINCE && !undo->reads_nodes;
 }
+
+static inline bool undo_has_run_before(const struct undo *undo)
+{
+    return undo->is_resumed || undo->is_repeated;
+}
+
+/* Receives a part from the log of undo.shards[@at]. */
+typedef void undo_visitor(struct undo *undo, uint32_t at, const struct txn_part *part);
 
 struct undo_cutover {
     uint64_t wall_ms; /* Of its arrival in the target if that is known, or else of its release. */
@@ -190,48 +219,6 @@ enum err undo_source_load(struct undo *undo);
 struct target_checkpoint undo_run_encode(const struct undo_run *run);
 bool undo_run_decode(struct slice marker, struct undo_run *run);
 
-/* ---- undo_log.c: the shards and their logs --------------------------------------------------- */
-
-/* Sets undo.start. */
-enum err undo_log_mark_start(struct undo *undo);
-/* Loads the newest snapshot of each shard of the cluster and of undo.set. */
-enum err undo_log_open(struct undo *undo);
-void undo_log_close(struct undo *undo);
-/* Adds the shards that an archive had at @wall_ms. */
-void undo_log_discover(struct undo *undo, uint64_t wall_ms);
-/* Loads an earlier snapshot of @shard. ERR_NOT_FOUND: there is none. */
-enum err undo_log_rewind(struct undo *undo, struct undo_shard *shard);
-uint64_t undo_log_snapshot_ms(const struct undo_shard *shard);
-/* Moves the shard's reader to its snapshot. */
-void undo_log_restart(const struct undo *undo, struct undo_shard *shard);
-/* Like txn_reader_next(), but waits for entries. ERR_MORE: it has read @last_index. ERR_NOT_FOUND: the log has a
- * gap. */
-enum err undo_log_next(struct undo *undo, struct undo_shard *shard, uint64_t last_index,
-                       struct txn_part *part);
-/* Makes each source's last_index cover all acknowledged writes. */
-enum err undo_log_refresh(struct undo *undo);
-/* If undo_compares_states(): reads the logs up to undo.start, and frees the snapshots. */
-enum err undo_log_reach_start(struct undo *undo);
-/* Reads all logs to the present, and passes each part to undo_plan_note(). */
-enum err undo_log_catch_up(struct undo *undo);
-struct undo_cutover undo_log_cutover(const struct keydir_entry *entry);
-
-/* ---- undo_find.c: the transactions of the mistake -------------------------------------------- */
-
-/* Not if undo_compares_states(). Lists the keys that they name, and sets undo_shard.begin.
- * ERR_NOT_FOUND: the source does not reach back far enough. */
-enum err undo_find(struct undo *undo);
-void undo_find_add_distributed(struct undo *undo, struct slice id);
-bool undo_find_includes(const struct undo *undo, const struct txn_part *part, uint8_t shard);
-enum undo_writer { UNDO_BY_CLIENT, UNDO_BY_THIS_UNDO, UNDO_BY_OTHER_UNDO };
-/* Earlier commands that reversed the same mistake count as this undo. */
-enum undo_writer undo_find_writer(const struct undo *undo, const struct txn_part *part,
-                                  uint8_t shard);
-/* Whether @part, of shard @at, is logged after the undo began. */
-bool undo_find_follows_start(const struct undo *undo, uint32_t at, const struct txn_part *part);
-bool undo_find_is_swap(const struct undo *undo);
-bool undo_find_is_flush(const struct undo *undo);
-
 /* ---- undo_plan.c: the keys ------------------------------------------------------------------- */
 
 /* The result is valid until the next key is added. */
@@ -253,26 +240,6 @@ struct undo_walk {
     struct undo_key *key;
 };
 bool undo_plan_next(const struct undo *undo, struct undo_walk *walk);
-
-/* ---- undo_copy.c: the cluster's keys. Errors fail the import. -------------------------------- */
-
-/* Like mirror_is_ok(), with the datasets of the undo. */
-bool undo_copy_is_ok(struct undo *undo);
-void undo_copy_show_progress(struct undo *undo, const char *activity, uint64_t count,
-                             uint64_t total);
-/* Returns @entry, or NULL if the key did not exist or has expired since. Check undo_copy_is_ok() before acting on NULL.
- * @key may be NULL if undo_compares_states(). */
-const struct rdb_entry *undo_copy_load(struct undo *undo, uint32_t database, struct slice name,
-                                       const struct undo_key *key, struct rdb_entry *entry);
-/* Reads the logs to the present, and updates the conflicts. Then like target_is_ok(). */
-bool undo_copy_catch_up(struct undo *undo);
-/* Sets the state of each key, and adds the growth to mirror.copy.room. If undo_compares_states(), it also finds the
- * keys. */
-void undo_copy_compare(struct undo *undo);
-/* Sets undo_key.is_saved from the keys under the prefix, and fails if one of them has other contents. */
-void undo_copy_check_saved(struct undo *undo);
-/* @total is for the progress line. */
-void undo_copy_verify(struct undo *undo, uint64_t total);
 
 /* ---- undo_write.c ---------------------------------------------------------------------------- */
 

@@ -2,15 +2,32 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/undo/undo_find.h"
+
 bool undo_conflicts_includes(const struct undo_key *key)
 {
     return key->is_changed && !key->is_undone &&
            (key->state == UNDO_DIFFERENT || key->state == UNDO_WRITTEN);
 }
 
+bool undo_conflicts_has_loser(const struct undo_key *key)
+{
+    return undo_conflicts_includes(key) || key->has_excluded_data;
+}
+
+bool undo_conflicts_loses_newer(const struct undo *undo, const struct undo_key *key)
+{
+    return conflict_may_write(undo->import->choice, key->is_changed);
+}
+
+bool undo_conflicts_is_filtered(const struct undo *undo, const struct undo_key *key)
+{
+    return key->has_excluded_data && undo->save_prefix.size == 0;
+}
+
 static bool loses_old_values(const struct undo *undo)
 {
-    return undo->choice != UNDO_OVERWRITE && undo->save_prefix.size == 0;
+    return undo->import->choice != CONFLICT_OVERWRITE && undo->save_prefix.size == 0;
 }
 
 /* A swap has moved the old value of a key to the same name in another database. */
@@ -29,7 +46,9 @@ enum undo_action undo_conflicts_action(const struct undo *undo, const struct und
     const enum undo_action write = key->is_new ? UNDO_DELETES : UNDO_RESTORES;
     if (key->state == UNDO_WRITTEN) return write;
     if (key->state != UNDO_DIFFERENT || (key->is_changed && key->is_undone)) return UNDO_LEAVES;
-    if (key->is_changed) return undo->choice == UNDO_OVERWRITE ? write : UNDO_KEEPS;
+    if (undo_conflicts_is_filtered(undo, key)) return UNDO_KEEPS;
+    if (!conflict_may_write(undo->import->choice, key->is_changed)) return UNDO_KEEPS;
+    if (key->is_changed) return write;
     const bool is_held = key->is_held ||
                          (key->exists && loses_old_values(undo) && undo_find_is_swap(undo) &&
                           has_swapped_conflict(undo, walk->name));
@@ -103,17 +122,19 @@ void undo_conflicts_update(struct undo *undo)
     if (!undo->is_writing && !is_flush && !undo_compares_states(undo)) include_reverted_keys(undo);
     if (undo->has_values && loses_old_values(undo) && !undo_find_is_swap(undo)) hold_copies(undo);
 
-    if (undo->choice != UNDO_NO_CHOICE || is_flush || undo->has_written) return;
+    if (undo->import->choice == CONFLICT_KEEP_NEWER || is_flush || undo->has_written) return;
     for (struct undo_walk walk = {0}; !undo->is_rejected && undo_plan_next(undo, &walk);)
-        undo->is_rejected = undo_conflicts_includes(walk.key);
+        undo->is_rejected = undo_conflicts_is_filtered(undo, walk.key) ||
+                            conflict_is_unresolved(undo->import->choice,
+                                                   undo_conflicts_includes(walk.key));
 }
 
 /* ---- losing values --------------------------------------------------------------------------- */
 
 bool undo_conflicts_saves(const struct undo *undo, const struct undo_key *key)
 {
-    return undo->save_prefix.size > 0 && undo_conflicts_includes(key) && !key->is_saved &&
-           key->state != UNDO_WRITTEN && (undo->choice == UNDO_OVERWRITE || !key->is_new);
+    return undo->save_prefix.size > 0 && undo_conflicts_has_loser(key) && !key->is_saved &&
+           key->state != UNDO_WRITTEN && (undo_conflicts_loses_newer(undo, key) || !key->is_new);
 }
 
 struct slice undo_conflicts_saved_name(struct undo *undo, struct slice name)
@@ -142,8 +163,18 @@ void undo_conflicts_reject_name(struct undo *undo, uint32_t database, struct sli
 
 void undo_conflicts_require_choice(struct undo *undo)
 {
-    const uint64_t count = undo_report_count(undo).conflict_count;
-    if (count == 0 || undo->choice != UNDO_NO_CHOICE) return;
+    const struct undo_totals totals = undo_report_count(undo);
+    const uint64_t count = totals.conflict_count;
+    if (totals.filtered_count > 0 && undo->is_rejected) {
+        ctl_import_fail(undo->import, CTL_REFUSED, "conflict",
+                        "nothing was changed: %" PRIu64
+                        " %s may have the only copy of data from keys "
+                        "that --prefix or --db excludes; select those too, or add --save-conflicts "
+                        "PREFIX to save the data, or --keep-newer to leave it in place",
+                        totals.filtered_count, totals.filtered_count == 1 ? "key" : "keys");
+        return;
+    }
+    if (!conflict_is_unresolved(undo->import->choice, count)) return;
     if (undo->kind == UNDO_KEY && undo->undo_start_ms != 0)
         ctl_note(
             undo->import->ctl, &undo->import->progress,

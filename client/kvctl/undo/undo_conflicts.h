@@ -1,12 +1,12 @@
 /* undo_conflicts.h - decides what happens to each key of the plan. A conflict is a key that a client has changed again
  * after the mistake. Errors fail the import.
  *
- *   no choice      A flush gets its other keys back. Any other mistake is left as it is. Either way, the undo fails.
- *   --keep-newer   Conflicts stay, and their old values lose.
- *   --overwrite    Conflicts are restored too, and their newer values lose.
+ * client/kvctl/copy/conflict.h decides which side wins. While conflicts are unresolved, a flush gets its other keys
+ * back, and any other mistake is left as it is.
  *
  * The old value of a kept key may live on in another key, to which the mistake moved it. Restoring that key would
- * destroy the last copy, so it is held back, unless --save-conflicts saves the losing values. */
+ * destroy the last copy, so it is held back, unless --save-conflicts saves the losing values. The same holds
+ * for the data of a key that a filter excludes (undo_filter.h), even with --overwrite. */
 #ifndef KV_KVCTL_UNDO_UNDO_CONFLICTS_H
 #define KV_KVCTL_UNDO_UNDO_CONFLICTS_H
 
@@ -20,6 +20,11 @@ bool undo_conflicts_includes(const struct undo_key *key);
 void undo_conflicts_update(struct undo *undo);
 /* The only rule for which keys are restored or deleted. */
 enum undo_action undo_conflicts_action(const struct undo *undo, const struct undo_walk *walk);
+/* Whether a value is lost whatever happens to the key; and whether that is the one which it has now. */
+bool undo_conflicts_has_loser(const struct undo_key *key);
+bool undo_conflicts_loses_newer(const struct undo *undo, const struct undo_key *key);
+/* Whether the key is held because it may have the last copy of an excluded key's data. */
+bool undo_conflicts_is_filtered(const struct undo *undo, const struct undo_key *key);
 /* Whether the key's losing value is still to be saved. */
 bool undo_conflicts_saves(const struct undo *undo, const struct undo_key *key);
 /* The result is valid until the next call. */

@@ -1,10 +1,13 @@
 /* Compares and verifies the keys of the plan with the copy engine. */
-#include "client/kvctl/undo/undo.h"
+#include "client/kvctl/undo/undo_copy.h"
 
 #include <inttypes.h>
 
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/undo/undo_conflicts.h"
+#include "client/kvctl/undo/undo_filter.h"
+#include "client/kvctl/undo/undo_log.h"
+#include "client/kvctl/undo/undo_repeat.h"
 
 #define TOLERANCE_MS 1000u /* Migrations and leader changes shift relative TTLs. */
 /* The marker is rewritten this often, so that kvctl doctor does not report the undo as interrupted. */
@@ -41,7 +44,7 @@ bool undo_copy_catch_up(struct undo *undo)
 
 /* ---- old values ------------------------------------------------------------------------------ */
 
-static struct dataset *dataset_of(struct undo *undo, uint32_t database, struct slice name,
+struct dataset *undo_copy_dataset(struct undo *undo, uint32_t database, struct slice name,
                                   const struct undo_key *key)
 {
     if (undo_compares_states(undo)) return &mirror_owner(&undo->mirror, database, name)->dataset;
@@ -60,7 +63,7 @@ const struct rdb_entry *undo_copy_load(struct undo *undo, uint32_t database, str
                                        const struct undo_key *key, struct rdb_entry *entry)
 {
     struct encoder *encoder = &undo->mirror.encoder;
-    struct dataset *dataset = encoder->dataset = dataset_of(undo, database, name, key);
+    struct dataset *dataset = encoder->dataset = undo_copy_dataset(undo, database, name, key);
     struct dataset_item item;
     if (!find_old(dataset, database, name, &item) ||
         encoder_entry(encoder, store_databases(dataset->store)[database], &item, entry) !=
@@ -73,7 +76,7 @@ const struct rdb_entry *undo_copy_load(struct undo *undo, uint32_t database, str
 static void request(struct undo *undo, uint32_t database, struct slice name,
                     const struct undo_key *key)
 {
-    struct dataset *dataset = dataset_of(undo, database, name, key);
+    struct dataset *dataset = undo_copy_dataset(undo, database, name, key);
     struct dataset_item item;
     const uint64_t size = find_old(dataset, database, name, &item)
                               ? dataset_size_estimate(
@@ -115,11 +118,12 @@ static void compare_key(void *context, const struct verifier_key *read)
     key->old_hash = (uint32_t)digest.content;
     key->is_distinctive = read->copy.size > DISTINCTIVE_SIZE;
     key->new_hash = (uint32_t)read->copy.content;
+    undo_repeat_classify(undo, database, key);
     undo->has_values |= key->exists && !key->is_changed;
 
     if (undo_conflicts_saves(undo, key)) {
         if (old != NULL) room_add(&copy->room, database, old); /* Both values stay. */
-    } else if (!is_same && (!key->is_changed || undo->choice == UNDO_OVERWRITE)) {
+    } else if (!is_same && conflict_may_write(undo->import->choice, key->is_changed)) {
         room_add_change(&copy->room, &copy->verifier, read, old);
     }
 }
@@ -143,7 +147,7 @@ static void compare_selection(struct undo *undo)
     for (struct target_scan scan = {.target = &mirror->target}; target_scan_next(&scan);
          has_key = true) {
         const uint32_t database = (uint32_t)scan.database;
-        if (!find_old(dataset_of(undo, database, scan.key, NULL), database, scan.key, &item))
+        if (!find_old(undo_copy_dataset(undo, database, scan.key, NULL), database, scan.key, &item))
             request(undo, database, scan.key, NULL);
     }
     if (!has_key) reject_prefix(undo);
@@ -217,6 +221,8 @@ void undo_copy_compare(struct undo *undo)
         compare_plan(undo);
     }
     verifier_flush(&copy->verifier);
+    undo_filter_mark_keys(undo);
+
     struct undo_walk walk = {0};
     for (int64_t since_ms = 0;
          undo_copy_is_ok(undo) && undo->gap_ms != 0 && undo->kind != UNDO_SINCE;) {
@@ -236,14 +242,14 @@ static void check_saved_key(void *context, const struct verifier_key *read)
                                        read->key.size - undo->save_prefix.size);
     struct undo_key *key = undo_plan_find(undo, database, name);
     struct rdb_entry entry;
-    if (undo->choice == UNDO_OVERWRITE && undo->is_writing) {
+    if (undo_conflicts_loses_newer(undo, key) && undo->is_writing) {
         key->is_saved = verifier_exists(read); /* A key that a client had deleted leaves nothing. */
         return;
     }
     if (!verifier_exists(read)) return;
 
     const struct rdb_entry *old = undo_copy_load(undo, database, name, key, &entry);
-    key->is_saved = undo->choice != UNDO_OVERWRITE &&
+    key->is_saved = !undo_conflicts_loses_newer(undo, key) &&
                     verifier_match(&undo->mirror.copy.verifier, read, old, NULL) !=
                         CTL_MATCH_DIFFERENT;
     if (!key->is_saved && !undo->is_writing) undo_conflicts_reject_name(undo, database, read->key);
@@ -255,7 +261,7 @@ void undo_copy_check_saved(struct undo *undo)
     if (undo->save_prefix.size == 0) return;
     begin_reading(undo, check_saved_key);
     for (struct undo_walk walk = {0}; undo_copy_is_ok(undo) && undo_plan_next(undo, &walk);) {
-        if (!undo_conflicts_includes(walk.key) || (undo->is_writing && !walk.key->is_saved))
+        if (!undo_conflicts_has_loser(walk.key) || (undo->is_writing && !walk.key->is_saved))
             continue;
         verifier_add(verifier,
                      &(struct verifier_key){.database = walk.database,
@@ -274,6 +280,9 @@ static void verify_key(void *context, const struct verifier_key *read)
     const struct undo_key *key = undo_plan_find(undo, database, read->key);
     struct rdb_entry entry;
     const struct rdb_entry *old = undo_copy_load(undo, database, read->key, key, &entry);
+    /* The TTL of a lock began only when its batch was executed. */
+    if (old != NULL && key->is_lock && read->copy.expiry_ms > entry.expiry_ms)
+        entry.expiry_ms = read->copy.expiry_ms;
     if (verifier_match(&copy->verifier, read, old, NULL) != CTL_MATCH_DIFFERENT) {
         undo->import->verified_count++;
     } else if (key->change_count > 1 || (undo_copy_catch_up(undo) && key->change_count > 1)) {

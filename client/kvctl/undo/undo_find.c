@@ -2,19 +2,16 @@
  * since a time. Then it collects all their parts.
  *
  * The search begins at each shard's newest snapshot, and loads earlier ones only as needed. */
-#include "client/kvctl/undo/undo.h"
+#include "client/kvctl/undo/undo_find.h"
 
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
+#include "client/kvctl/undo/undo_log.h"
 #include "client/kvctl/undo/undo_nodes.h"
 
 /* A Redis Cluster client sends a flush to one master after another. Flushes this close together are one mistake. */
 #define SAME_FLUSH_MS 10000u
 #define SETTLE_MS 20
-
-struct txn_name {
-    uint8_t bytes[1 + INTENT_ID_SIZE];
-};
 
 struct finder {
     struct undo *undo;
@@ -31,7 +28,7 @@ struct finder {
     uint16_t unknown_streams[UNDO_SHARDS_MAX]; /* As in struct txn_part, of the mistake's parts. */
 };
 
-static struct txn_name name_of(const struct txn_part *part, uint8_t shard)
+struct txn_name undo_find_name(const struct txn_part *part, uint8_t shard)
 {
     struct txn_name name = {{part->is_distributed ? SHARD_NONE : shard}};
     put_u64(name.bytes + 1, part->revision);
@@ -42,13 +39,13 @@ static struct txn_name name_of(const struct txn_part *part, uint8_t shard)
 static const struct keydir_entry *find(const struct keydir *set, const struct txn_part *part,
                                        uint8_t shard)
 {
-    const struct txn_name name = name_of(part, shard);
+    const struct txn_name name = undo_find_name(part, shard);
     return keydir_find(set, slice_of(&name, sizeof name));
 }
 
 static void add(struct keydir *set, const struct txn_part *part, uint8_t shard, uint64_t number)
 {
-    const struct txn_name name = name_of(part, shard);
+    const struct txn_name name = undo_find_name(part, shard);
     undo_set_add(set, slice_of(&name, sizeof name), number);
 }
 
@@ -64,24 +61,43 @@ bool undo_find_includes(const struct undo *undo, const struct txn_part *part, ui
     return find(undo->transactions, part, shard) != NULL;
 }
 
+void undo_find_note_batch(struct undo *undo, uint32_t at, const struct txn_part *part)
+{
+    struct undo_run run;
+    if (!undo_run_decode(part->marker, &run)) return;
+    run.is_own = slice_equal(part->marker_name, slice_text(undo->import->name));
+    const struct txn_name name = undo_find_name(part, undo->shards[at]->name.id);
+    keydir_put(undo->batches, slice_of(&name, sizeof name), slice_of(&run, sizeof run), 0,
+               run.start_ms, 0, (struct place){0}, NULL);
+}
+
+bool undo_find_batch(const struct undo *undo, const struct txn_part *part, uint8_t shard,
+                     struct undo_run *run)
+{
+    const struct keydir_entry *batch = find(undo->batches, part, shard);
+    if (batch != NULL) undo_set_read(batch, run, sizeof *run);
+    return batch != NULL;
+}
+
+bool undo_find_is_same_run(const struct undo *undo, const struct undo_run *run)
+{
+    if (undo->kind != UNDO_SINCE)
+        return undo_find_includes(undo, &(struct txn_part){.revision = run->revision}, run->shard);
+    return run->revision == 0 && run->mistake_ms == undo->run.mistake_ms &&
+           run->start_ms >= undo->run.start_ms;
+}
+
 enum undo_writer undo_find_writer(const struct undo *undo, const struct txn_part *part,
                                   uint8_t shard)
 {
     struct undo_run run;
-    const struct keydir_entry *batch = undo->batches != NULL ? find(undo->batches, part, shard)
-                                                             : NULL;
-    if (batch == NULL) return UNDO_BY_CLIENT;
-    undo_set_read(batch, &run, sizeof run);
-    const bool is_same = undo->kind == UNDO_SINCE
-                             ? run.start_ms == undo->run.start_ms
-                             : undo_find_includes(
-                                   undo, &(struct txn_part){.revision = run.revision}, run.shard);
-    return is_same ? UNDO_BY_THIS_UNDO : UNDO_BY_OTHER_UNDO;
+    if (!undo_find_batch(undo, part, shard, &run)) return UNDO_BY_CLIENT;
+    return undo_find_is_same_run(undo, &run) ? UNDO_BY_THIS_UNDO : UNDO_BY_OTHER_UNDO;
 }
 
 bool undo_find_follows_start(const struct undo *undo, uint32_t at, const struct txn_part *part)
 {
-    if (undo->is_resumed && part->wall_ms >= undo->run.start_ms) return true;
+    if (undo_has_run_before(undo) && part->wall_ms >= undo->run.start_ms) return true;
     return revision_index(part->revision) > undo->shards[at]->start_index &&
            !undo_find_includes(undo, part, undo->shards[at]->name.id);
 }
@@ -102,7 +118,7 @@ bool undo_find_is_flush(const struct undo *undo)
 /* Both parts are in one shard. */
 static bool is_same_transaction(const struct txn_part *a, const struct txn_part *b)
 {
-    const struct txn_name names[] = {name_of(a, 0), name_of(b, 0)};
+    const struct txn_name names[] = {undo_find_name(a, 0), undo_find_name(b, 0)};
     return memcmp(&names[0], &names[1], sizeof names[0]) == 0;
 }
 
@@ -168,24 +184,13 @@ static bool is_since(const struct undo *undo, uint32_t at, struct txn_part part)
     return (emptied_by(&part) & undo->databases) != 0 || part.unknown_streams != 0;
 }
 
-static void note_batch(struct finder *finder, const struct txn_part *part, uint8_t shard)
-{
-    struct undo *undo = finder->undo;
-    struct undo_run run;
-    if (!undo_run_decode(part->marker, &run)) return;
-    run.is_own = slice_equal(part->marker_name, slice_text(undo->import->name));
-    const struct txn_name name = name_of(part, shard);
-    keydir_put(undo->batches, slice_of(&name, sizeof name), slice_of(&run, sizeof run), 0,
-               run.start_ms, 0, (struct place){0}, NULL);
-    finder->marker_shards |= UINT64_C(1) << shard;
-}
-
 static void examine(struct finder *finder, uint32_t at, const struct txn_part *part)
 {
     struct undo *undo = finder->undo;
     struct undo_shard *shard = undo->shards[at];
     const uint8_t id = shard->name.id;
-    note_batch(finder, part, id);
+    undo_find_note_batch(undo, at, part);
+    if (part->marker.size > 0) finder->marker_shards |= UINT64_C(1) << id;
     if (undo->kind == UNDO_SINCE) {
         if (is_since(undo, at, *part)) add(finder->since, part, id, 0);
         finder->is_untimed |= part->is_untimed && part->wall_ms >= undo->run.mistake_ms;
@@ -556,25 +561,12 @@ static enum err check_found(const struct finder *finder)
     return OK;
 }
 
-/* Moves every snapshot to before the time of UNDO_SINCE. */
-static enum err rewind_to_time(struct undo *undo)
-{
-    enum err err = OK;
-    for (uint32_t at = 0; at < undo->shard_count; at++) {
-        while (err == OK && undo_log_snapshot_ms(undo->shards[at]) >= undo->run.mistake_ms)
-            err = undo_log_rewind(undo, undo->shards[at]);
-    }
-    return err == ERR_NOT_FOUND ? err_say(err, undo->message, "it begins after that time") : err;
-}
-
 enum err undo_find(struct undo *undo)
 {
     struct finder finder = {.undo = undo, .is_found = undo->kind == UNDO_SINCE};
-    enum err err = undo->kind == UNDO_SINCE ? rewind_to_time(undo) : OK;
-    if (err != OK) return err;
+    enum err err = OK;
     finder.since = keydir_create(0);
     finder.superseded = keydir_create(0);
-    undo->batches = keydir_create(0);
     undo->mistake = (struct txn_part){0};
     undo->has_put = false;
     undo->earlier_flush_ms = 0;

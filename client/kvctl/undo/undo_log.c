@@ -1,11 +1,12 @@
 /* Opens the logs of all shards, and reads them to the present while shards come and go. */
-#include "client/kvctl/undo/undo.h"
+#include "client/kvctl/undo/undo_log.h"
 
 #include <inttypes.h>
 
 #include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/backup/source_live.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/undo/undo_find.h"
 #include "client/kvctl/undo/undo_nodes.h"
 #include "storage/base/mem.h"
 
@@ -14,7 +15,7 @@
 
 /* ---- shards ---------------------------------------------------------------------------------- */
 
-static void unload(struct undo_shard *shard)
+void undo_log_unload(struct undo_shard *shard)
 {
     txn_reader_close(&shard->reader);
     dataset_close(&shard->dataset);
@@ -34,7 +35,7 @@ static void load_pages(struct txn_reader *reader, const struct buf *pages)
 void undo_log_restart(const struct undo *undo, struct undo_shard *shard)
 {
     struct txn_reader *reader = &shard->reader;
-    if (undo->reads_nodes) {
+    if (undo->reads_nodes || shard->replay == NULL) {
         txn_reader_init_partial(reader, shard->source, shard->name.id,
                                 shard->source->manifest.base_index, shard->snapshot_time);
         load_pages(reader, &shard->state);
@@ -63,7 +64,7 @@ static enum err load(struct undo *undo, struct undo_shard *shard, struct source 
     const struct source_point point = {
         .revision = revision_of(source->manifest.base_index, UINT16_MAX)};
     ctl_progress_end(&undo->import->progress);
-    unload(shard);
+    undo_log_unload(shard);
     shard->source = source;
     const enum err err = replay_open(undo->import->ctl, source, point, &shard->replay,
                                      undo->message);
@@ -133,7 +134,7 @@ static void add_removed(struct undo *undo, const struct cut *cut)
     for (uint32_t i = 1; i < cut->count; i++) {
         const uint32_t count = undo->shard_count;
         if (add_shard(undo, &cut->shards[i], true) == OK || undo->shard_count == count) continue;
-        unload(undo->shards[count]);
+        undo_log_unload(undo->shards[count]);
         mem_free(undo->shards[--undo->shard_count]);
     }
 }
@@ -164,7 +165,7 @@ enum err undo_log_rewind(struct undo *undo, struct undo_shard *shard)
 void undo_log_close(struct undo *undo)
 {
     while (undo->shard_count > 0) {
-        unload(undo->shards[--undo->shard_count]);
+        undo_log_unload(undo->shards[--undo->shard_count]);
         mem_free(undo->shards[undo->shard_count]);
     }
     keydir_destroy(undo->cutovers);
@@ -217,6 +218,7 @@ enum err undo_log_open(struct undo *undo)
 {
     undo->cutovers = keydir_create(0);
     undo->transactions = keydir_create(0);
+    undo->batches = keydir_create(0);
     const enum err err = list_patiently(undo);
     if (err == OK && undo->kind != UNDO_SINCE && !undo->reads_nodes)
         add_removed(undo, &undo->set->cut);
@@ -288,6 +290,49 @@ enum err undo_log_next(struct undo *undo, struct undo_shard *shard, uint64_t las
     }
 }
 
+static enum err scan_shard(struct undo *undo, uint32_t at, undo_visitor *visit)
+{
+    struct undo_shard *shard = undo->shards[at];
+    struct txn_part part;
+    enum err err = OK;
+    while (err == OK && undo_log_snapshot_ms(shard) >= undo->run.mistake_ms)
+        err = undo_log_rewind(undo, shard);
+    if (err == ERR_NOT_FOUND && undo->reads_nodes)
+        return err_say(err, undo->message, "it begins after that time");
+    if (err != OK && err != ERR_NOT_FOUND) return err;
+    if (err == ERR_NOT_FOUND) undo_log_extend_gap(undo, undo_log_snapshot_ms(shard));
+
+    err = refresh(undo, shard);
+    while (err == OK && (err = undo_log_next(undo, shard, shard->source->last_index, &part)) == OK)
+        visit(undo, at, &part);
+    if (err == ERR_NOT_FOUND && !undo->reads_nodes)
+        err = undo_nodes_read_retained(undo, at, shard->reader.index, shard->source->last_index,
+                                       visit);
+    undo_log_restart(undo, shard);
+    return err == ERR_MORE ? OK : err;
+}
+
+void undo_log_extend_gap(struct undo *undo, uint64_t wall_ms)
+{
+    if (wall_ms >= undo->run.mistake_ms && wall_ms > undo->gap_end_ms) undo->gap_end_ms = wall_ms;
+}
+
+enum err undo_log_scan(struct undo *undo, undo_visitor *visit)
+{
+    struct keydir_cursor cursor;
+    enum err err = OK;
+    for (uint32_t at = 0; err == OK && at < undo->shard_count; at++)
+        err = scan_shard(undo, at, visit);
+
+    /* Slots have arrived from a shard that was removed, together with its log. */
+    for (const struct keydir_entry *entry = keydir_seek(undo->cutovers, slice_text(""), &cursor);
+         entry != NULL; entry = keydir_next(&cursor)) {
+        const struct undo_cutover cutover = undo_log_cutover(entry);
+        if (!cutover.is_released) undo_log_extend_gap(undo, cutover.wall_ms);
+    }
+    return err;
+}
+
 /* ---- reaching the present -------------------------------------------------------------------- */
 
 static void note_gap(struct undo *undo, uint64_t wall_ms)
@@ -336,7 +381,11 @@ static enum err read_to_present(struct undo *undo, uint32_t at)
         err = undo_log_next(undo, shard, shard->source->last_index, &part);
         if (err == OK) undo_plan_note(undo, at, &part);
         if (err == ERR_NOT_FOUND && !shard->is_removed && !undo->is_planned && !undo->reads_nodes) {
+            const uint64_t index = shard->reader.index;
             err = skip_gap(undo, shard);
+            if (err == OK)
+                err = undo_nodes_read_retained(undo, at, index, shard->reader.index,
+                                               undo_plan_note);
             if (err == OK) err = refresh(undo, shard);
         }
     }
@@ -357,8 +406,7 @@ static enum err reach_start(struct undo *undo, uint32_t at)
     struct keydir_cursor cursor;
     struct txn_part part;
     enum err err = OK;
-    while (err == OK && (shard->reader.index > shard->start_index ||
-                         (undo->is_resumed && undo_log_snapshot_ms(shard) > undo->run.start_ms)))
+    while (err == OK && shard->reader.index > shard->start_index)
         err = undo_log_rewind(undo, shard);
     if (err != OK && err != ERR_NOT_FOUND) return err;
     replay_close(shard->replay);

@@ -4,11 +4,15 @@
 #include "client/kvctl/backup/source_live.h"
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
+#include "client/kvctl/undo/undo_log.h"
+#include "node/engine/pins.h"
+#include "storage/base/mem.h"
 
 #define FIRST_DISTANCE 64u /* Log entries between the first snapshot and the undo's start. */
 #define REWIND_FACTOR 4u
 #define FIRST_TIMED_INDEX 2u /* The first entry of a log has no time. */
 #define RETRY_MS 100
+#define RETAINED_ATTEMPTS_MAX 8u
 /* A node reads its log again for each request, and for every few hundred thousand subkeys that it has deleted since. */
 #define KEYS_MAX (4u * BACKUP_SELECTION_COUNT_MAX)
 #define SUBKEYS_MAX 1000000u
@@ -20,6 +24,7 @@ struct fetcher {
     struct fetch_selection selection;
     struct buf *out;       /* For the visitors. */
     uint64_t subkey_count; /* Of the collections that put_page() has received. */
+    struct buf pins;       /* Sized names, for the keys that may have been locks. */
 };
 
 /* Retries while no node answers. */
@@ -133,7 +138,7 @@ static enum err add_named_stream(struct undo *undo, struct undo_shard *shard)
     return err;
 }
 
-enum err undo_nodes_open(struct undo *undo, struct undo_shard *shard)
+static void connect_shard(struct undo *undo, struct undo_shard *shard)
 {
     struct ctl *ctl = undo->import->ctl;
     shard->source = source_live_create(ctl, &shard->name, 0);
@@ -141,6 +146,11 @@ enum err undo_nodes_open(struct undo *undo, struct undo_shard *shard)
         .ctl = ctl, .cluster_id = shard->name.cluster_id, .prefers_leader = true};
     if (shard->name.id != 0) fetch_node_select_shard(&shard->node, &shard->name);
     undo_log_restart(undo, shard);
+}
+
+enum err undo_nodes_open(struct undo *undo, struct undo_shard *shard)
+{
+    connect_shard(undo, shard);
     if (shard->start_index < FIRST_TIMED_INDEX) return OK; /* Its whole log is read. */
 
     uint64_t index = shard->start_index > FIRST_DISTANCE ? shard->start_index - FIRST_DISTANCE : 0;
@@ -150,6 +160,32 @@ enum err undo_nodes_open(struct undo *undo, struct undo_shard *shard)
         index = wanted_index - 1;
     const enum err err = undo_nodes_seek(undo, shard, index);
     return err == OK && undo->kind == UNDO_KEY ? add_named_stream(undo, shard) : err;
+}
+
+enum err undo_nodes_read_retained(struct undo *undo, uint32_t at, uint64_t index,
+                                  uint64_t last_index, undo_visitor *visit)
+{
+    if (undo->shards[at]->is_removed) return OK;
+    struct undo_shard *shard = mem_zero(sizeof *shard);
+    struct txn_part part;
+    enum err err = ERR_NOT_FOUND;
+    shard->name = undo->shards[at]->name;
+    connect_shard(undo, shard);
+
+    /* A busy node drops its oldest entries meanwhile, so each further attempt skips some. */
+    for (uint32_t count = 0; err == ERR_NOT_FOUND && count < RETAINED_ATTEMPTS_MAX; count++) {
+        err = undo_nodes_seek(undo, shard, index);
+        if (err == OK) undo_log_extend_gap(undo, undo_log_snapshot_ms(shard));
+        while (err == OK && (err = undo_log_next(undo, shard, last_index, &part)) == OK)
+            visit(undo, at, &part);
+        if (index < shard->reader.index) index = shard->reader.index;
+        if (index < last_index) index += (last_index - index) / RETAINED_ATTEMPTS_MAX;
+    }
+    undo_log_unload(shard);
+    mem_free(shard);
+
+    if (err != ERR_MORE) undo_log_extend_gap(undo, UINT64_MAX);
+    return err == ERR_MORE || err == ERR_NOT_FOUND || err == ERR_NEWER ? OK : err;
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
@@ -213,6 +249,10 @@ static enum err put_keys(void *context, struct slice effects)
     struct metadata metadata;
     effect_walk_open(&walk, effects);
     for (struct effect effect; effect_walk_next_checked(&walk, &effect);) {
+        struct pin pin;
+        if (effect_type(&effect) == KEY_STRING && effect.expiry_ms != 0)
+            buf_sized(&fetcher->pins, pins_name(fetcher->undo->storage_id,
+                                                space_database(effect.space), effect.key, &pin));
         if (!key_type_is_collection(effect_type(&effect)) ||
             !metadata_decode(effect.value, &metadata) || (metadata.flags & METADATA_SUBKEYS) == 0)
             continue;
@@ -264,8 +304,14 @@ enum err undo_nodes_load_values(struct undo *undo, uint32_t at, int64_t *offset_
     enum err err = replay_open_empty(undo->import->ctl, &shard->replay, undo->message);
     if (err == OK) err = fetch_internal_keys(&fetcher);
     *offset_ms = fetcher.selection.clock_offset_ms;
+    /* Release 0.5 does not report it. It is the cluster's id unless that was restored. */
+    undo->storage_id = fetcher.selection.storage_id != 0 ? fetcher.selection.storage_id
+                                                         : undo->start.shards[0].cluster_id;
     for (uint32_t database = 0; err == OK && database < SPACE_DATABASES; database++)
         err = load_database(&fetcher, at, database);
+    if (err == OK)
+        err = fetch_names(&fetcher, RESERVED_SPACE, BACKUP_SELECTION_KEYS, &fetcher.pins);
+    buf_close(&fetcher.pins);
     if (err != ERR_NOT_FOUND) return err;
 
     undo->lacks_values = true;

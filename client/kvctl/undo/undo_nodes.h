@@ -18,4 +18,9 @@ enum err undo_nodes_add_streams(struct undo *undo, struct undo_shard *shard, uin
  * of that time. ERR_TOO_BIG: a backup is probably faster. */
 enum err undo_nodes_load_values(struct undo *undo, uint32_t at, int64_t *offset_ms);
 
+/* After a gap in the log of shard @at: visits the entries after @index and up to @last_index that the nodes still have,
+ * and extends the gap to the first of them. It is no error if they have none. */
+enum err undo_nodes_read_retained(struct undo *undo, uint32_t at, uint64_t index,
+                                  uint64_t last_index, undo_visitor *visit);
+
 #endif

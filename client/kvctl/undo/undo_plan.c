@@ -2,6 +2,8 @@
 #include "client/kvctl/undo/undo.h"
 
 #include "client/kvctl/timestamp.h"
+#include "client/kvctl/undo/undo_find.h"
+#include "client/kvctl/undo/undo_log.h"
 #include "client/kvctl/undo/undo_nodes.h"
 
 static struct undo_key *key_of(const struct undo *undo, const struct keydir_entry *entry)
@@ -21,7 +23,8 @@ struct undo_key *undo_plan_add(struct undo *undo, uint32_t database, struct slic
     if (found != NULL) return found;
     if (undo->plan[database] == NULL) undo->plan[database] = keydir_create(undo->run.start_ms);
     undo_set_add(undo->plan[database], key, undo->keys.size / sizeof *found);
-    return memset(buf_extend(&undo->keys, sizeof *found), 0, sizeof *found);
+    const struct undo_key added = {.is_undone = undo->was_completed};
+    return memcpy(buf_extend(&undo->keys, sizeof added), &added, sizeof added);
 }
 
 static void drop_database(struct undo *undo, uint32_t database)
@@ -124,7 +127,8 @@ static enum err load_shard(struct undo *undo, uint32_t at, uint64_t now_ms)
 enum err undo_plan_load(struct undo *undo, uint64_t now_ms)
 {
     enum err err = OK;
-    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+    for (uint32_t database = 0; undo->kind != UNDO_SINCE && database < SPACE_DATABASES;
+         database++) {
         if ((undo->databases >> database & 1) == 0) drop_database(undo, database);
     }
     for (uint32_t at = 0; err == OK && at < undo->shard_count; at++) {
@@ -186,7 +190,7 @@ static void note_flush(struct undo *undo, uint32_t at, const struct txn_part *pa
         if ((emptied >> walk.database & 1) == 0 ||
             !txn_reader_owns(&undo->shards[at]->reader, walk.database, walk.name))
             continue;
-        walk.key->is_undone = false;
+        walk.key->is_undone &= undo->kind == UNDO_SINCE; /* Its mistake has ended for good. */
         /* It does not change a key that the first flush has removed. */
         if (!is_second_flush || walk.key->revision != 0) count_change(undo, at, part, walk.key);
     }

@@ -6,6 +6,7 @@
 
 #include "client/kvctl/timestamp.h"
 #include "client/kvctl/undo/undo_conflicts.h"
+#include "client/kvctl/undo/undo_find.h"
 #include "node/pubsub/feeds/commit.h"
 
 #define SAMPLE_COUNT 4u /* For each action. */
@@ -23,6 +24,7 @@ struct undo_totals undo_report_count(const struct undo *undo)
         totals.counts[action]++;
         totals.conflict_count += conflicts;
         totals.held_count += action == UNDO_KEEPS && !conflicts;
+        totals.filtered_count += undo_conflicts_is_filtered(undo, walk.key);
         totals.saved_count += walk.key->is_saved;
         totals.unsaved_count += undo_conflicts_saves(undo, walk.key);
     }
@@ -94,8 +96,9 @@ static void list_conflicts(const struct undo *undo, struct undo_totals totals)
     if (is_short && count > TERMINAL_COUNT)
         (void)printf("  and %" PRIu64 " more, which --dry-run lists\n", count - TERMINAL_COUNT);
     if (totals.held_count > 0)
-        (void)printf("a key marked \"hold\" is left alone, because it may have the only copy of "
-                     "what the mistake moved out of a kept key; --save-conflicts releases it\n");
+        (void)printf(
+            "a key marked \"hold\" is left alone, because it may have the only copy of "
+            "what the mistake moved out of a kept or excluded key; --save-conflicts releases it\n");
 }
 
 static void print_json(const struct undo *undo, struct undo_totals totals, bool is_done)
@@ -125,6 +128,7 @@ static void print_json(const struct undo *undo, struct undo_totals totals, bool 
     ctl_json_text("source", undo->reads_nodes ? "nodes" : "backup");
     ctl_json_bool("rejected", undo->is_rejected);
     ctl_json_bool("resumed", undo->is_resumed);
+    ctl_json_bool("repeated", undo->is_repeated || undo->was_completed);
     ctl_json_bool("dry_run", undo->import->is_dry_run);
     ctl_json_list_begin("sample");
     print_sample(undo);
@@ -158,17 +162,33 @@ static void print_notes(const struct undo *undo)
     if (undo->undo_start_ms != 0)
         ctl_note(import->ctl, &import->progress,
                  "an undo changed that key last: reversing it repeats the mistake that it fixed");
+    if (undo->kind == UNDO_SINCE && undo->gap_end_ms != 0 && !undo_has_run_before(undo))
+        ctl_note(import->ctl, &import->progress,
+                 "warning: part of the log since that time is gone: make sure that this undo has "
+                 "not run before%s",
+                 undo->filter != NULL
+                     ? ", and that no data has moved from excluded keys to selected ones"
+                     : "");
+    if (undo->is_repeated)
+        ctl_note(import->ctl, &import->progress,
+                 "this repeats the undo that began at %s, and leaves later changes alone; to "
+                 "reverse those, give their time",
+                 timestamp_format(undo->run.start_ms, time));
+    if (undo->was_completed && undo->kind != UNDO_SINCE)
+        ctl_note(import->ctl, &import->progress,
+                 "this mistake was undone before; to reverse that undo, give its commit from kvctl "
+                 "history to kvctl undo commit");
     if (undo->is_resumed)
         ctl_note(import->ctl, &import->progress,
-                 "this continues an interrupted undo; to start a new one, delete the key %s",
-                 import->name);
+                 "this continues an interrupted undo; to start a new one, delete the key %s%s",
+                 import->name, undo->kind == UNDO_SINCE ? " and give another time" : "");
 }
 
 static const char *fate_of_conflicts(const struct undo *undo)
 {
     const bool saves = undo->save_prefix.size > 0;
     if (undo->is_rejected) return ", so nothing is restored without --keep-newer or --overwrite";
-    if (undo->choice == UNDO_OVERWRITE)
+    if (undo->import->choice == CONFLICT_OVERWRITE)
         return saves
                    ? ", which will be overwritten after their newer values are saved"
                    : ", which will be overwritten; --save-conflicts would save their newer values";

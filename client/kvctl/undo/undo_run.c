@@ -6,7 +6,8 @@ struct target_checkpoint undo_run_encode(const struct undo_run *run)
     return (struct target_checkpoint){.state_hash = run->start_ms,
                                       .time_ms = run->mistake_ms,
                                       .index = run->revision,
-                                      .offset_ms = run->shard | run->is_flush << 8};
+                                      .offset_ms = run->shard | run->is_flush << 8 |
+                                                   run->is_complete << 9};
 }
 
 bool undo_run_decode(struct slice marker, struct undo_run *run)
@@ -19,6 +20,7 @@ bool undo_run_decode(struct slice marker, struct undo_run *run)
                              .mistake_ms = checkpoint.time_ms,
                              .revision = checkpoint.index,
                              .shard = (uint8_t)checkpoint.offset_ms,
-                             .is_flush = (checkpoint.offset_ms & 1 << 8) != 0};
+                             .is_flush = (checkpoint.offset_ms & 1 << 8) != 0,
+                             .is_complete = (checkpoint.offset_ms & 1 << 9) != 0};
     return run->start_ms != 0;
 }

@@ -5,6 +5,10 @@
 
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
+#include "client/kvctl/undo/undo_filter.h"
+#include "client/kvctl/undo/undo_find.h"
+#include "client/kvctl/undo/undo_log.h"
+#include "client/kvctl/undo/undo_repeat.h"
 
 #define SEARCHES_MAX 8u
 #define NODE_ATTEMPTS_MAX 3u
@@ -27,6 +31,7 @@ static enum err open_backup(struct undo *undo)
     if (undo->kind == UNDO_SINCE) options->point.wall_ms = undo->run.mistake_ms - 1;
     err = mirror_open_source(&undo->mirror, options->point, undo->message);
     undo->set = undo->mirror.set;
+    if (err == OK) undo->storage_id = undo->set->sources[0]->manifest.cluster_id;
     return err;
 }
 
@@ -43,11 +48,32 @@ static void note_swaps(struct undo *undo)
     }
 }
 
+static enum err open_logs(struct undo *undo)
+{
+    enum err err = undo_log_open(undo);
+    if (err == OK && undo->kind == UNDO_SINCE) err = undo_repeat_survey(undo);
+    if (err == OK) undo_filter_trace(undo);
+    return err;
+}
+
+/* An earlier run has moved the time of UNDO_SINCE. */
+static enum err reopen_backup(struct undo *undo)
+{
+    undo_log_close(undo);
+    source_set_close(undo->mirror.set);
+    undo->set = undo->mirror.set = NULL;
+    const enum err err = open_backup(undo);
+    return err == OK ? open_logs(undo) : err;
+}
+
 static enum err load_state_since(struct undo *undo)
 {
     char time[TIMESTAMP_SIZE];
     enum err err = open_backup(undo);
-    if (err == OK) err = undo_log_open(undo);
+    if (err == OK) err = open_logs(undo);
+    if (err == OK && undo->mirror.options.point.wall_ms != undo->run.mistake_ms - 1)
+        err = reopen_backup(undo);
+    if (err == OK) err = undo_repeat_find_completion(undo);
     if (err == OK) err = undo_log_reach_start(undo);
     if (err == OK)
         err = mirror_open_shards(&undo->mirror, undo->mirror.options.point, undo->message);
@@ -62,13 +88,13 @@ static enum err load_state_since(struct undo *undo)
                    timestamp_format(undo->run.mistake_ms, time), reason);
 }
 
-/* An undo has written the key last. A user who deals with its conflicts does not want to reverse it. */
+/* An undo has written the key last. A user who repeats it or deals with its conflicts does not want to reverse it. */
 static bool means_to_continue(const struct undo *undo)
 {
     const struct undo_run *undone = &undo->undone;
     if (undone->revision == 0) return false;
-    if (undo->choice == UNDO_KEEP_NEWER || undo->save_prefix.size > 0) return true;
-    return undone->is_own && (undo->choice == UNDO_OVERWRITE || undone->is_flush);
+    return undone->is_own || undo->import->choice == CONFLICT_KEEP_NEWER ||
+           undo->save_prefix.size > 0;
 }
 
 /* Returns true if the transaction that was found is not the one that the user means, and narrows the search. */
@@ -107,17 +133,17 @@ static enum err load_transactions(struct undo *undo)
     const uint32_t databases = undo->databases;
     enum err err = undo->reads_nodes ? OK : open_backup(undo);
     for (uint32_t count = 1; err == OK; count++) {
-        err = undo_log_open(undo);
+        err = open_logs(undo);
         if (err == OK) err = undo_find(undo);
         if (err == OK && undo->reads_nodes && needs_backup(undo))
             err = err_say(ERR_MORE, undo->message,
                           "the mistake includes a flush, a swap or a migration");
-        if (err == OK) err = undo_plan_load(undo, target_now_ms(&undo->mirror.target));
+        if (err == OK) err = undo_filter_load(undo, target_now_ms(&undo->mirror.target));
         if (err != OK || count == SEARCHES_MAX || !narrow_search(undo)) break;
         undo->databases = databases;
         undo_log_close(undo);
     }
-    return err;
+    return err == OK ? undo_repeat_find_completion(undo) : err;
 }
 
 static enum err load(struct undo *undo)
@@ -156,13 +182,14 @@ static enum err attempt(struct undo *undo, bool reads_nodes)
 
     undo_log_close(undo);
     undo_plan_clear(undo);
-    undo->run = run;
+    /* The next source may lack the earlier run that this one has shown. */
+    if (!undo->is_repeated) undo->run = run;
     undo->databases = databases;
     undo->is_resumed = is_resumed;
     undo->wanted = (struct undo_run){0};
     undo->mistake = (struct txn_part){0};
-    undo->gap_ms = undo->undo_start_ms = undo->flushed_later = 0;
-    undo->has_put = false;
+    undo->gap_ms = undo->gap_end_ms = undo->undo_start_ms = undo->flushed_later = 0;
+    undo->has_put = undo->was_completed = false;
     return err;
 }
 

@@ -3,6 +3,9 @@
 
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/undo/undo_conflicts.h"
+#include "client/kvctl/undo/undo_copy.h"
+#include "client/kvctl/undo/undo_find.h"
+#include "client/kvctl/undo/undo_locks.h"
 
 #define BATCH_COUNT 1000u
 /* A mistake within these limits is reversed in one transaction, unless it is a flush. With the names of saved and
@@ -75,8 +78,10 @@ static void queue_key(struct undo *undo, const struct undo_walk *walk)
         target_watch(target, walk->database, name);
     }
     if (queued.is_written) {
+        if (key->has_excluded_data) CHECK(queued.is_saved);
         if (!put_old(undo, walk, walk->name, old)) return;
-        queued.is_watched = undo->choice != UNDO_OVERWRITE ||
+        if (old != NULL && old->expiry_ms != 0) undo_locks_restore(undo, walk);
+        queued.is_watched = undo->import->choice != CONFLICT_OVERWRITE ||
                             (undo->save_prefix.size > 0 && !queued.is_saved);
         if (queued.is_watched) target_watch(target, walk->database, walk->name);
         key->change_count = 0;

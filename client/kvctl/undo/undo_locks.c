@@ -1,0 +1,31 @@
+#include "client/kvctl/undo/undo_locks.h"
+
+#include "client/kvctl/undo/undo_copy.h"
+#include "node/engine/pins.h"
+
+/* KV.RENEW pins the key without a new fencing token, so the owner's token stays the newest. */
+void undo_locks_restore(struct undo *undo, const struct undo_walk *walk)
+{
+    struct target *target = &undo->mirror.target;
+    struct dataset *dataset = undo_copy_dataset(undo, walk->database, walk->name, walk->key);
+    const uint32_t stored = store_databases(dataset->store)[walk->database];
+    const uint64_t now_ms = target_now_ms(target);
+    struct dataset_item item;
+    struct pin pin;
+    if (!dataset_find(dataset, RESERVED_SPACE,
+                      pins_name(undo->storage_id, stored, walk->name, &pin), &item) ||
+        item.expiry_ms <= now_ms)
+        return;
+
+    /* Other commands may have given the lock a value or a TTL that KV.RENEW rejects. */
+    if (!dataset_find(dataset, space_of_keys(stored), walk->name, &item) ||
+        item.type != KEY_STRING || item.expiry_ms <= now_ms ||
+        item.expiry_ms - now_ms > LOCK_TTL_MS_MAX)
+        return;
+    const struct slice owner = dataset_value(dataset, &item);
+    if (owner.size == 0 || owner.size > LOCK_OWNER_SIZE_MAX) return;
+
+    target_add(target, TARGET_COMMAND("KV.RENEW", walk->name,
+                                      TARGET_NUMBER(item.expiry_ms - now_ms), owner));
+    walk->key->is_lock = true;
+}
