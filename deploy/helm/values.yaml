@@ -25,6 +25,10 @@ rollout:
   # 2026-03-01T14:30:00Z, the loss is accepted.
   acceptLossUntil: ""
 
+upgrade:
+  # The release whose upgrade to finalize once all pods run it, such as "0.6". No rollback is possible afterwards.
+  finalize: ""
+
 # Names of secrets. docs/operating/kubernetes.md has the commands that create them.
 tls:
   # For clients and HTTP: tls.crt, tls.key and ca.crt, valid for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc.

@@ -69,6 +69,13 @@ class Templates(unittest.TestCase):
         self.assertEqual(3, text.count("scheme: HTTP }"))
         self.assertNotRegex(text, "/secrets/(?!api)")
 
+    def test_only_a_named_release_is_finalized(self):
+        self.assertNotIn("db-finalize", self.render("--set", "upgrade=null").stdout)
+        for text in "upgrade: {finalize: 0.6}", 'upgrade: {finalize: "0.6"}':
+            job = self.render("--show-only", "templates/finalize.yaml", "--values", "-", input=text).stdout
+            self.assertRegex(job, r'/finalize"?, *"0.6"')
+        self.assertNotEqual(0, self.render("--set", "upgrade.finalize=true").returncode)
+
     def test_backup_to_s3(self):
         text = self.render("--show-only", "templates/backup.yaml", "--values", "-", input=json.dumps(EVERYTHING)).stdout
         for part in ('- "s3://backups/db"', '- "--keep=7d"', '"AWS_ENDPOINT_URL_S3", value: "https://s3.example"',

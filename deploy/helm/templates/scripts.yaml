@@ -16,7 +16,7 @@ data:
   # No pod reads this. It is the manifest of a pod for kvctl commands that need much memory or disk space.
   kvctl-pod: |
     {{- include "flashkv.kvctlPod" . | nindent 4 }}
-  {{- range list "bootstrap" "check" "common" "formed" "idle" "joined" "members" "recovery" "scale" "shards" "start" "stop" }}
+  {{- range list "bootstrap" "check" "common" "finalize" "formed" "idle" "joined" "members" "recovery" "scale" "shards" "start" "stop" }}
   {{ . }}: |
     {{- $.Files.Get (print "files/" .) | nindent 4 }}
   {{- end }}
