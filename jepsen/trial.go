@@ -101,7 +101,7 @@ func (t *trial) run(ctx context.Context) error {
 		return err
 	}
 	defer t.cluster.Close()
-	if err := t.cluster.Start(); err != nil {
+	if err := t.start(); err != nil {
 		return err
 	}
 	t.recorder = history.NewRecorder()
@@ -332,4 +332,32 @@ func (t *trial) draw() error {
 		return err
 	}
 	return os.WriteFile(filepath.Join(t.directory, "failover.svg"), picture.Bytes(), 0o644)
+}
+
+// start lets the older build create a cluster that will return to it, which one of the tested build cannot.
+func (t *trial) start() error {
+	if !slices.Contains(t.faults, "upgrade") {
+		return t.cluster.Start()
+	}
+	nodes := t.cluster.Nodes()
+	tested := nodes[0].Programs
+	for _, node := range nodes {
+		node.Programs = t.other
+	}
+	if err := t.cluster.Start(); err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		if err := node.Stop(); err != nil {
+			return err
+		}
+		node.Programs = tested
+		if err := node.Start(); err != nil {
+			return err
+		}
+		if err := t.cluster.WaitServing(healLimit); err != nil {
+			return err
+		}
+	}
+	return nil
 }

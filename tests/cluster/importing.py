@@ -21,7 +21,7 @@ NUMBERS = [sign * 2 ** bits + step for bits in (0, 7, 12, 15, 23, 31, 62) for si
 TEXTS = [random.Random(size).randbytes(size) for size in (0, 63, 64, 4095, 4096, 16378, 16384)] + [b"abc" * 9000, b"007"]
 SCORES = ["inf", "-inf", "0.1", "-3", "1e300", "5e-324", "9007199254740992"]
 READS = {"string": ["GET"], "list": ["LRANGE", 0, -1], "set": ["SMEMBERS"], "hash": ["HGETALL"],
-         "zset": ["ZRANGE", 0, -1, "WITHSCORES"], "stream": ["XRANGE", "-", "+"]}
+         "zset": ["ZRANGE", 0, -1, "WITHSCORES"], "stream": ["XRANGE", "-", "+"], "ReJSON-RL": ["JSON.GET"]}
 
 
 def woven(first, second):

@@ -176,6 +176,14 @@ class Golden(unittest.TestCase):
                         self.assertEqual(b"99999999999999-%d" % sequence, client.call(*f"XADD s {option} * f v".split()))
             self.assertEqual(0, cluster.kvctl("check").returncode)
 
+    def test_cluster_version_9_of_release_0_6(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "finalized.tar.gz"), node.data)
+            self.assertEqual(b"9", node.start().wait_serving().call("GET", "finalized"))
+            self.assertEqual(9, int(node.status()["active_version"]))
+            self.assertEqual(b"compact", node.call("CONFIG", "GET", "data-layout")[1])
+
     def test_pending_intents_of_release_0_3(self):
         folder = harness.work_directory("-intents")
         unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)

@@ -294,6 +294,7 @@ class Live(Checks):
             tab.call("Security.setIgnoreCertificateErrors", ignore=True)
             tab.open(address(node, "https").replace("://", "://me:sesame@"))
             tab.wait_text("#detail", "1 of 1 member reachable, node1 leads")
+            tab.wait_text("#rollback", "no")
             wait_rounds(tab, 1)
             self.expect_clean(tab, (address(node, "https"), "https://me:sesame@127.0.0.1:"))
 

@@ -12,7 +12,7 @@ from harness import SMALL, Cluster, Lost, ReplyError, Unsent, wait_until
 from importing import run
 from sharding import PATIENT, ShardedCluster
 from test_backup import NewCluster
-from test_upgrade import TODAY, build_release, cluster_of, make_leader, replace
+from test_upgrade import TODAY, build_release, cluster_of, finalize, make_leader, replace
 from undoing import UndoTest
 
 RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
@@ -134,6 +134,7 @@ class Retries(UndoTest):
                     self.assertRaisesRegex(ReplyError, "all members run release 0.5", client.call, *line.split())
                 self.assertEqual([2, 2], [last.call("XLEN", "s"), last.call("XPENDING", "s", "g")[0]])
                 replace(last, TODAY)
+                finalize(cluster)
                 wait_until("XNACK works", lambda: client.call("XNACK", "s", "g", "FAIL", "IDS", 1, 2) == 1)
                 self.assertEqual([b"2-0", b"1-0"], claim(client, "s", "CLAIM", 0))
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A cluster is upgraded while it is used: nodes of the release before and of today run together, whoever leads, and each
-may go back until the last one is upgraded.
+may go back until the upgrade is finalized.
 
 The release before is the commit that tests/steps.sh names. It is built from the history of this repository."""
 
@@ -65,6 +65,18 @@ def start_other(node, program):
 
 def replace(node, program):
     start_other(node, program).wait_serving()
+
+
+def start_upgraded(cluster):
+    """Starts the cluster with its programs, and then all nodes at once with today's, so that it cannot know that release."""
+    for node in cluster.start().nodes:
+        node.kill()
+        node.bin = TODAY
+    return cluster.start()
+
+
+def finalize(cluster, *options):
+    wait_until("the upgrade is finalized", lambda: cluster.kvctl("upgrade", "finalize", "--yes", *options).returncode == 0, 60)
 
 
 def kvctl(program, *arguments):
@@ -160,7 +172,14 @@ class InUse(RollingUpgrade):
                 succeed(node, "GET", "k")
             self.assertEqual([0, 0], [info(node, "raft_lease_reads") for node in new])
             replace(old, TODAY)
+            finalize(cluster)
             old.call("CONFIG", "SET", "reads", "lease")
+            lease_holder(cluster)
+
+        # Without finalizing, only the vote file stops the old release.
+        with cluster_of(*[RELEASE_0_2] * 3) as cluster:
+            for node in start_upgraded(cluster).nodes:
+                node.call("CONFIG", "SET", "reads", "lease")
             lease_holder(cluster)
 
             def has_promised(node):
@@ -301,8 +320,8 @@ class Afterwards(unittest.TestCase):
     Each level has a test here that says what becomes of a node that goes back."""
 
     def test_a_node_that_goes_back_serves_but_does_not_end_keys_at_a_time_of_day(self):
-        with cluster_of(TODAY, TODAY, TODAY) as cluster:
-            cluster.start()
+        with cluster_of(BEFORE, BEFORE, BEFORE) as cluster:
+            start_upgraded(cluster)
             node = cluster.nodes[0]
             make_leader(cluster, node)
             soon = int(node.call("TIME")[0]) * 1000 + 4000
@@ -328,12 +347,16 @@ class Afterwards(unittest.TestCase):
             new = ("node4", f"127.0.0.1:{harness.free_port()}")
             wait_until("node3 is too old", lambda: self.refusal(leader, *new).startswith("REFUSED too_old node3"))
             replace(node, TODAY)
-            cluster.member("ADD", *new)
-            start_other(node, BEFORE)
+            wait_until("only finalizing is missing", lambda: "kvctl upgrade finalize" in self.refusal(leader, *new))
+            node.terminate()
+            finalize(cluster, "--force")
+            node.bin = BEFORE
+            node.start()
             wait_until("it is refused", lambda: "is too old for this cluster" in leader.log())
             self.assertEqual("OK", leader.call("SET", "k", "v"))
             replace(node, TODAY)
             self.assertEqual(b"v", node.call("GET", "k"))
+            cluster.member("ADD", *new)
 
     def test_databases_and_collections_are_written_when_all_are_upgraded(self):
         with cluster_of(TODAY, TODAY, BEFORE, election_timeout=500) as cluster:
@@ -349,13 +372,14 @@ class Afterwards(unittest.TestCase):
                     self.assertEqual(code, (reply[-1] if isinstance(reply, list) else reply).code, commands)
                 self.assertEqual(0, old.call("DBSIZE"))
             replace(old, TODAY)
+            finalize(cluster)
             typed.fill(old, 1, "new")
             typed.verify(follower, 1, "new")
 
     def test_the_release_before_refuses_databases_and_collections_as_newer(self):
         for commands in ("HSET h f v", "SWAPDB 0 1", "SELECT 1;SET k v"):
-            with self.subTest(commands), Cluster(1, **SMALL) as cluster:
-                node = cluster.nodes[0]
+            with self.subTest(commands), cluster_of(BEFORE, **SMALL) as cluster:
+                node = start_upgraded(cluster).nodes[0]
                 with node.client() as client:
                     client.pipeline([command.split() for command in commands.split(";")])
                 self.expect_newer(node)
@@ -388,13 +412,16 @@ class Afterwards(unittest.TestCase):
                 typed.verify(reader, database + 1, None, long_names.trimmed_rows)
             members = old.call("ZRANGE", "zset", 0, -1, timeout=60)
             start_other(old, TODAY)
+            finalize(cluster)
             wait_until("the member is accepted", lambda: new.call("ZADD", "zset", 1, huge) >= 0, 60)
             self.assertEqual(sorted([*members, huge]), new.call("ZRANGE", "zset", 0, -1, timeout=60))
 
     def test_release_0_2_rejects_long_names_and_range_tombstones_as_newer(self):
         for line in ("SADD s " + "m" * 5000, "ZREMRANGEBYRANK z 0 9"):
-            with cluster_of(TODAY, range_tombstone_above=0) as cluster:
+            with cluster_of(RELEASE_0_2) as cluster:
                 node = cluster.start().nodes[0]
+                node.options["range-tombstone-above"] = 0
+                replace(node, TODAY)
                 node.call("ZADD", "z", *range(400), timeout=60)
                 node.call(*line.split(), timeout=60)
                 del node.options["range-tombstone-above"]
@@ -412,12 +439,13 @@ class Afterwards(unittest.TestCase):
             typed.verify(old, 1, None, blocks.rows)
             self.assertEqual(0, metric(new, "blocks_written_total"))
             start_other(old, TODAY).wait_serving(60)
+            finalize(cluster)
             old.call("CONFIG", "SET", "block-entries", 3, "block-after", 0)
             for node in (new, old):
                 blocks.wait_moved(node, 4 * blocks.COUNT)
                 wait_until("it serves the entries", lambda node=node: typed.verify(node, 0, None, blocks.rows) is None, 60)
 
-    def test_nodes_can_go_back_to_0_2_until_the_first_shard_is_added(self):
+    def test_nodes_can_go_back_to_0_2_until_shards_are_enabled(self):
         with ShardedCluster(3, start=False) as cluster:
             first, second, last = cluster.nodes
             for node in cluster.nodes:
@@ -436,11 +464,12 @@ class Afterwards(unittest.TestCase):
             for program in (TODAY, RELEASE_0_2, TODAY):
                 replace(last, program)
                 if program is TODAY:
-                    wait_until("a dry run", lambda: last.call("KV.SHARD", "ADD", "DRYRUN"), 60)
+                    wait_until("a refusal", lambda: "upgrade finalize" in cluster.kvctl("shard", "add").stderr, 60)
                     self.assertEqual([0], list(cluster.shards(last)))
 
             # This node never sees the map, so only its peers can reject it.
             last.kill()
+            finalize(cluster, "--force")
             wait_until("the shard is accepted", lambda: first.call("KV.SHARD", "ADD", "REPLICAS", "node1,node2"), 60)
             cluster.wait({"operation": 1})
             last.bin = RELEASE_0_2

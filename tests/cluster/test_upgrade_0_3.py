@@ -12,7 +12,7 @@ from history import Load
 from sharding import PATIENT, ShardedCluster
 from test_catchup import make_leader
 from test_cross_shard import spread
-from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, kvctl, replace, start_other
+from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, finalize, kvctl, replace, start_other
 
 RELEASE_0_3 = os.path.join(harness.TOP, "build/release-0.3/bin")
 KEYS = spread("k")  # The first and the last belong to different shards.
@@ -37,15 +37,15 @@ class Unsharded(RollingUpgrade):
                 self.assertRaisesRegex(ReplyError, "require that all members", follower.call, *command, timeout=60)
             self.assertEqual(0, last.call("DBSIZE", timeout=60))
             replace(last, TODAY)
+            finalize(cluster)
             for command in commands:
                 wait_until("it is accepted", lambda command=command: follower.call(*command, timeout=60), 60)
             self.assertEqual([1, b"doc:1"], last.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT", timeout=60))
             cluster.wait_converged()
-            logged = len(last.log())
-            start_other(last, RELEASE_0_3)
-            wait_until("the old release is rejected", lambda: "too old for this cluster" in last.log()[logged:], 60)
-            self.assertEqual((0, ""), (last.status()["keys"], last.status()["leader"]))
-            replace(last, TODAY)
+            self.assertEqual(harness.EXIT_DATA, start_other(last, RELEASE_0_3).wait_exit())
+            self.assertIn("start the newer program", last.log())
+            last.bin = TODAY
+            last.start().wait_serving()
             make_leader(cluster, last)
             self.assertEqual([1, b"doc:1"], last.call("FT.SEARCH", "idx", "@tag:{a}", "NOCONTENT", timeout=60))
 

@@ -18,10 +18,11 @@ from importing import run
 from sharding import PATIENT, ShardedCluster
 from test_abandon import LIBRARY
 from test_cross_shard import ACQUIRE, RELEASE, spread
-from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, kvctl, make_leader, replace, start_other
+from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, cluster_of, finalize, kvctl, make_leader, replace, start_other
 from test_validated_reads import codes, outcomes
 
 RELEASE_0_4 = os.path.join(harness.TOP, "build/release-0.4/bin")
+RELEASE_0_5 = os.path.join(harness.TOP, "build/release-0.5/bin")
 UNLOCK = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end"
 STORE = [("SADD", "source", *range(500)), ("SUNIONSTORE", "result", "source")]
 FAR_BIT = 3_000_000_000  # Beyond max-value.
@@ -39,6 +40,7 @@ NEW_DEFINITIONS = [line.split() for line in (
 
 def setUpModule():
     build_release("release-0.4")
+    build_release("release-0.5")
 
 
 class Unsharded(RollingUpgrade):
@@ -73,9 +75,10 @@ class Unsharded(RollingUpgrade):
             for node in follower, last:
                 replace(node, TODAY)
             self.assertLess(leader.status()["level"], 8)
+            finalize(cluster)
             wait_until("the string is converted", lambda: client.call("SETBIT", "text", FAR_BIT, 1) in (0, 1), 60)
             cluster.wait_converged()
-            self.assertEqual(8, last.status()["level"])
+            self.assertEqual(9, last.status()["level"])
             self.expect_old_kvctl_to_fail(cluster)
 
             # A node reads the entries that its log marks as committed when it starts, and a later entry has that mark.
@@ -107,15 +110,11 @@ class Unsharded(RollingUpgrade):
             replace(old, TODAY)
             self.assertEqual([option, b"xE"], old.call("CONFIG", "GET", option))
 
-    def test_a_flat_result_prevents_a_downgrade_unless_it_is_postponed(self):
-        with cluster_of(TODAY) as cluster:
+    def test_a_single_node_bars_0_4_once_it_has_used_version_8(self):
+        with cluster_of(RELEASE_0_4) as cluster:
             node = cluster.start().nodes[0]
-            with node.client(60) as client:
-                run(client, [("CONFIG", "SET", "string-chunk-size", 0), *STORE])
-            replace(node, RELEASE_0_4)
-            self.assertEqual(500, node.call("SCARD", "result"))
             replace(node, TODAY)
-            node.call(*STORE[1])
+            node.call("CONFIG", "SET", "hnsw", "approximate")
             identity = pathlib.Path(node.data, "identity")
             wait_until("the identity has version 6", lambda: identity.read_bytes()[8] == 6, 60)
             start_other(node, RELEASE_0_4)
@@ -147,12 +146,25 @@ class Sharded(unittest.TestCase):
             self.assertEqual(2, client.call("EVALSHA", RELEASE, 3, *keys, "me"))
             self.assertEqual(0, client.call("EXISTS", *keys))
 
-    def test_chunks_stay_out_of_a_shard_with_an_old_member(self):
+    def start_with_one_shard_ahead(self):
+        """Release 0.5 raised the version of each shard separately."""
         self.cluster = self.enterContext(ShardedCluster(4, shards=1, start=False, **PATIENT))
         *new, old = self.cluster.nodes
         old.bin = RELEASE_0_4
+        for node in new:
+            node.bin = RELEASE_0_5
         self.cluster.start()
         self.cluster.run("MOVE", 1, self.cluster.add_shard(*new))
+        with new[0].client(60) as client:
+            client.call("SELECT", 1)
+            wait_until("the shard has version 8", lambda: client.call("SETBIT", "probe", FAR_BIT, 1) in (0, 1), 60)
+            client.call("DEL", "probe")
+        for node in new:
+            replace(node, TODAY)
+        return self.cluster.nodes
+
+    def test_chunks_stay_out_of_a_shard_with_an_old_member(self):
+        *new, old = self.start_with_one_shard_ahead()
         client = self.enterContext(new[0].client(60))
         client.call("SELECT", 1)
         wait_until("a chunked string is written", lambda: client.call("SETBIT", "huge", FAR_BIT, 1) in (0, 1), 60)
@@ -167,15 +179,12 @@ class Sharded(unittest.TestCase):
             wait_until("the migration is aborted", lambda reason=reason: reason in self.cluster.listing()["operation"]["step"], 60, 0.1)
             self.assertEqual(bytes(9000) + b"x", old.call("KV.GET", "small", timeout=60)[0])
         replace(old, TODAY)
+        finalize(self.cluster)
         self.cluster.wait(move)
         self.assertEqual(FAR_BIT, client.call("BITPOS", "huge", 1, 3_000_000))
 
     def test_an_old_leader_rejects_the_migration_of_a_flat_result(self):
-        self.cluster = self.enterContext(ShardedCluster(4, shards=1, start=False, **PATIENT))
-        *new, old = self.cluster.nodes
-        old.bin = RELEASE_0_4
-        self.cluster.start()
-        self.cluster.run("MOVE", 1, self.cluster.add_shard(*new))
+        *new, old = self.start_with_one_shard_ahead()
         client = self.enterContext(new[0].client(60))
         run(client, [("SELECT", 1), STORE[0]])
         wait_until("the result is flat", lambda: client.call(*STORE[1]) and client.call("MEMORY", "USAGE", "result") < 10000, 60)
@@ -183,6 +192,7 @@ class Sharded(unittest.TestCase):
         move = self.cluster.submit("MOVE", 1, 0)
         wait_until("the migration is aborted", lambda: "aborted" in self.cluster.listing()["operation"]["step"], 60, 0.1)
         replace(old, TODAY)
+        finalize(self.cluster)
         self.cluster.wait(move)
         self.assertEqual(500, client.call("SCARD", "result"))
 
@@ -255,11 +265,7 @@ class Sharded(unittest.TestCase):
                     self.expect_locks(client, unlock)
 
     def test_a_search_includes_an_old_leader_that_is_no_member_of_the_coordinating_shard(self):
-        self.cluster = self.enterContext(ShardedCluster(4, shards=1, start=False, **PATIENT))
-        *new, old = self.cluster.nodes
-        old.bin = RELEASE_0_4
-        self.cluster.start()
-        self.cluster.run("MOVE", 1, self.cluster.add_shard(*new))
+        *new, old = self.start_with_one_shard_ahead()
         self.cluster.add_shard(old, *new[:2])
         self.cluster.run("SPLIT", 1, "SHARDS", "1,2")
         self.lead(new[0], new[0], old)
@@ -292,8 +298,9 @@ class Sharded(unittest.TestCase):
                         self.assertRaises(ReplyError, client.call, *command)
         for node in old, last:
             replace(node, TODAY)
+        finalize(self.cluster)
         for command in NEW_DEFINITIONS:
-            wait_until("all members are known to be upgraded", lambda command=command: new.call(*command) == "OK")
+            self.assertEqual("OK", new.call(*command, timeout=60))
         with last.client(60) as client:
             self.assertEqual(expected, run(client, SEARCHES))
 

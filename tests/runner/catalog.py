@@ -52,7 +52,7 @@ PARTS = {
 PROGRAM_PARTS = {
     "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|ship|network|input"
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts)",
-    "cluster.upgrades": "cluster-(upgrade.*|golden|released_procedures|archive.*|shard_backup|doctor|autopilot)",
+    "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
     "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
                      "|shard_.*|placement_rules|json_tools|string_tools|top|page|kvbench|advice|administration|securing)",
@@ -79,8 +79,8 @@ PROGRAM_KINDS = {
 # These compile, so they yield the CPU to the other tests' nodes.
 NICE = "deploy-(package|projects|tarball)"
 # The earlier releases that a program runs. tests/steps.sh has their commits.
-RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4",
-            "from_0_4": "release-0.4",
+RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4 release-0.5",
+            "from_0_4": "release-0.4 release-0.5", "rollback": "release-0.5", "upgrade_skipping": "release-0.4",
             "archive": "release-0.2 release-0.3", "archive_s3": "release-0.3", "shard_backup": "release-0.2",
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
             "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",

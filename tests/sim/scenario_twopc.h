@@ -6,6 +6,7 @@
 #define KV_TESTS_SIM_SCENARIO_TWOPC_H
 
 #include "node/engine/shard.h"
+#include "node/replication/bootstrap/identity.h"
 #include "node/server/util/context.h"
 #include "storage/store.h"
 #include "tests/sim/scenario_shard.h"
@@ -90,9 +91,14 @@ static inline void reset(struct sim *sim)
     scenario_healthy(sim);
 }
 
-static inline struct sim *begin(uint64_t seed)
+static inline struct sim *begin_cluster(uint64_t seed, bool is_upgraded)
 {
-    struct sim *sim = scenario_shard_begin(3, SHARD_COUNT, seed);
+    struct sim *sim = scenario_begin(3, 3, seed);
+    sim->is_upgraded = is_upgraded;
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        sim->nodes[i].core->identity->is_new_cluster = !is_upgraded;
+    if (is_upgraded) sim_run_for(sim, 500); /* The leader records the baseline. */
+    for (uint32_t i = 1; i < SHARD_COUNT; i++) scenario_shard_run(sim, "ADD");
     sim->net.delay_rare = 0;
     scenario_shard_run(sim, "SPLIT 0");
     EXPECT_TRUE(check_owner_has(&sim->shards[BYSTANDER], "b"));
@@ -100,6 +106,11 @@ static inline struct sim *begin(uint64_t seed)
     EXPECT_TRUE(check_owner_has(&sim->shards[PARTICIPANT], "p"));
     reset(sim);
     return sim;
+}
+
+static inline struct sim *begin(uint64_t seed)
+{
+    return begin_cluster(seed, false);
 }
 
 /* Sends the write @line to an idle cluster, and runs until its transaction reaches @phase. */

@@ -38,7 +38,7 @@ static void run_all(struct sim *sim, const char *before, const char *after, uint
 
 TEST(twopc_sharing, readers_of_a_key_do_not_wait_for_each_other)
 {
-    struct sim *sim = begin(61);
+    struct sim *sim = begin_cluster(61, true);
     const uint64_t count = lock_wait_count(sim);
     run_all(sim, "GET p\r\nSET", "1", 2);
     run_all(sim, "SET", "1\r\nGET p", 2);
@@ -53,7 +53,7 @@ TEST(twopc_sharing, readers_of_a_key_do_not_wait_for_each_other)
 
 TEST(twopc_sharing, intents_take_turns_while_a_replica_runs_an_older_release)
 {
-    struct sim *sim = begin(62);
+    struct sim *sim = begin_cluster(62, true);
     sim_core(sim, PARTICIPANT, 0)->core->peers->self_level = WIRE_LEVEL_JSON;
     sim_run_for(sim, 2000);
     run_all(sim, "SET", "1\r\nGET p", 2);

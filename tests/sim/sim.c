@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/replication/bootstrap/identity.h"
 #include "node/server/core_inner.h"
 #include "raft/replica.h"
 #include "storage/base/check.h"
@@ -318,6 +319,7 @@ bool sim_start(struct sim *sim, uint32_t id)
         if (err == ERR_NOSPACE || id != number) sim_restart_later(sim, number, 100);
         return false;
     }
+    if (sim->is_upgraded) node->core->identity->is_new_cluster = false;
     if (id == number) sim_load_acl_file(node);
     node->was_repairing = core_repairing(node->core);
     check_started(sim, node);

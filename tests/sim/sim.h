@@ -211,7 +211,8 @@ struct sim {
     void (*on_commit)(struct sim *sim, struct sim_shard *shard, const struct record *record,
                       const struct effect *effect, bool is_deferred);
     void (*on_event)(enum sim_event_kind kind); /* Called after each event; may be NULL. */
-    struct buf acl_file;                        /* The local users of every node. */
+    bool is_upgraded; /* The cluster has the version of the previous release until KV.FINALIZE. */
+    struct buf acl_file;       /* The local users of every node. */
     uint64_t slice_time;       /* How long an iteration takes if the next one follows at once. */
     uint64_t disk_latency_max; /* Of the cores that are added from now on. */
     uint64_t quiet_until;      /* Nobody but these asks for anything. */

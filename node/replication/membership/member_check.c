@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "node/engine/cluster_version.h"
 #include "raft/wire.h"
 
 /* The difference between the two configurations. */
@@ -252,8 +253,9 @@ static enum member_check_answer check_level(const struct proposal *proposal)
         return MEMBER_CHECK_TOO_OLD;
     }
     if (proposal->view->level >= WIRE_LEVEL_MEMBERS) return MEMBER_CHECK_OK;
-    buf_text(proposal->text, "the last member has only just been upgraded: try again in a moment");
-    return MEMBER_CHECK_BUSY;
+    buf_text(proposal->text,
+             "membership changes require cluster version 2: " CLUSTER_VERSION_ADVICE);
+    return MEMBER_CHECK_TOO_OLD;
 }
 
 /* ---- the requested change -------------------------------------------------------------------------------- */

@@ -212,6 +212,7 @@ static bool is_resharded(struct sim *sim)
 static void start_cluster(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
+    sim->is_upgraded = sim->options.seed % 3 == 0;
     for (uint32_t i = 0; i < sim->node_count; i++) sim_restart_later(sim, i, sim_below(sim, 50));
     if (!sim_wait_leader(sim, SETUP_MS)) sim_fail(sim, "a healthy cluster elects no leader");
     set_up_cluster(mixed);
