@@ -460,8 +460,9 @@ static const struct {
     {uncommitted, MEMBER_CHECK_BUSY,
      "a membership change is not committed yet: one change at a time, `kvctl member list` shows "
      "it"},
-    {old_log, MEMBER_CHECK_BUSY,
-     "the last member has only just been upgraded: try again in a moment"},
+    {old_log, MEMBER_CHECK_TOO_OLD,
+     "membership changes require cluster version 2: upgrade all nodes, then run kvctl upgrade "
+     "finalize"},
 
     {old_member, MEMBER_CHECK_TOO_OLD,
      "node2 runs a version that does not support membership changes: upgrade it"},
