@@ -88,7 +88,7 @@ void cluster_options_get(const struct shard *shard, uint32_t database, uint32_t 
                          struct buf *out);
 
 bool cluster_options_is_hnsw_approximate(const struct shard *shard);
-/* The option data-layout (node/engine/memory/conversion.h). Finalizing an upgrade from below WIRE_LEVEL_CHUNKS sets it. */
+/* The option data-layout (node/engine/memory/conversion.h). Finalizing an upgrade from 0.4 sets it. */
 bool cluster_options_is_layout_compact(const struct shard *shard);
 void cluster_options_set_layout_compact(struct eval *eval);
 bool cluster_options_is_client_scope_cluster(const struct cluster_options *options);

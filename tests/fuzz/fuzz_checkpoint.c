@@ -2,6 +2,7 @@
  * valid ones, since their layout depends on the build. Whatever is accepted must leave the index consistent. */
 #include "node/search/checkpoint_format.h"
 #include "node/search/extract.h"
+#include "node/search/stop_words.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -22,6 +23,14 @@ static void define(const struct document_context *context, struct schema *schema
 static void close_index(struct search_index *index)
 {
     search_index_check(index, false);
+
+    struct buf list = {0};
+    for (uint32_t i = 0; i < index->slot_count; i++) {
+        const struct search_document *document = index->slots[i].document;
+        if (document == NULL) continue;
+        stop_words_unpack(search_stop_words_of(document, 0), index->schema.stop_word_count, &list);
+    }
+    buf_close(&list);
     CHECK(search_index_free_some(index, UINT64_MAX));
     keydir_destroy(index->terms);
 }

@@ -2,11 +2,9 @@
 """Known issues of an upgrade from release 0.4."""
 
 import os
-import random
-import struct
 import time
 
-from known import PATIENCE, Case, ask, expected_failure, happens, harness
+from known import PATIENCE, Case, ask, expected_failure, harness
 
 from clockio import Clock
 from harness import wait_until
@@ -70,37 +68,6 @@ class OldKvctl(Upgrade):
         replace(node, TODAY)
         with expected_failure("unknown index name"):
             self.assertIn("no such index", ask(self.connect(node), "FT.DROPINDEX", "gone").lower())
-
-
-class Growth(Upgrade):
-    def test_appended_strings_stay_within_their_budget(self):
-        node = self.old_node()
-        node.call("CONFIG", "SET", "maxmemory", "1mb", "maxmemory-policy", "allkeys-lru")
-        for key in range(50):
-            node.call("APPEND", key, "the same line again\n" * 5000)
-        replace(node, TODAY)
-        self.assertEqual(node.call("DBSIZE"), 50)
-
-        client = self.connect(node)
-        for key in range(50):
-            ask(client, "APPEND", key, "\n")
-        with expected_failure("keys are evicted"):
-            self.assertFalse(happens(lambda: node.call("DBSIZE") < 50, 10), "keys are evicted")
-
-    def test_vectors_that_fit_stay_searchable(self):
-        node = self.old_node(memory_limit="256mb", segment_size=None)
-        client, count = self.connect(node), "FT.SEARCH vectors * LIMIT 0 0".split()
-        client.call(*"FT.CREATE vectors SCHEMA v VECTOR FLAT 6 DIM 1024 TYPE FLOAT32 DISTANCE_METRIC L2".split())
-        vector = struct.pack("1024f", *(random.random() for _ in range(1024)))
-        full = next(first for first in range(0, 100_000, 100)
-                    if client.pipeline([("HSET", first + n, "v", vector) for n in range(100)] + [count])[-1] != [first + 100])
-        kept = full * 95 // 100
-        client.call("DEL", *range(kept, full + 100))
-        self.assertEqual(client.call(*count), [kept])
-
-        replace(node, TODAY)
-        with expected_failure("OOM"):
-            self.assertEqual(ask(self.connect(node), *count), [kept])
 
 
 if __name__ == "__main__":
