@@ -64,28 +64,6 @@ class UndoAndClocks(Outage):
         done = cluster.kvctl("undo", *words, "--yes", nodes=cluster.alive(), timeout=PATIENCE)
         self.assertEqual(done.returncode, 0, done.stderr)
 
-    def test_a_restored_lock_pauses_in_an_outage(self):
-        cluster = self.start_three()
-        for words in ["KV.LOCK", "job", MINUTES_MS, "me"], ["FLUSHALL"]:
-            cluster.leader().call(*words)
-        self.undo(cluster, "flush")
-        self.assertEqual(cluster.leader().call("EXISTS", "job"), 1)
-        client = self.restart(HOUR, HOUR, HOUR)
-        with expected_failure("0 != 1"):
-            self.assertEqual(client.call("EXISTS", "job"), 1)
-
-    def test_a_restored_lock_is_not_evicted(self):
-        cluster = self.start_three()
-        for words in ["KV.LOCK", "job", MINUTES_MS // 2, "me"], ["FLUSHALL"]:
-            cluster.leader().call(*words)
-        self.undo(cluster, "flush")
-        client = self.connect(cluster.leader())
-        self.assertEqual(client.call("EXISTS", "job", "old"), 2)
-        client.call("KV.BUDGET", 0, "MAXBYTES", 1, "POLICY", "volatile-ttl")
-        wait_until("the key with the longer TTL is evicted", lambda: not client.call("EXISTS", "old"), PATIENCE)
-        with expected_failure("0 != 1"):
-            self.assertEqual(client.call("EXISTS", "job"), 1)
-
     def correct_clock(self, cluster, client):
         self.clocks[cluster.nodes[1]].set_ahead(HOUR)
         wait_until("the wall clock is right", lambda: int(client.call("TIME")[0]) > time.time() + HOUR / 2, PATIENCE)

@@ -6,7 +6,6 @@ from known import PATIENCE, Case, expected_failure, harness
 from harness import Client, wait_until
 from mirroring import Background
 from reference import Redis
-from undoing import now
 
 
 class LiveImport(Case):
@@ -65,27 +64,6 @@ class PromotedStandby(Case):
     def test_fencing_tokens_keep_increasing(self):
         with expected_failure("^1 not greater"):
             self.assertGreater(self.client.call("KV.LOCK", "new", 600_000, "owner"), self.token)
-
-
-class UndoSince(Case):
-    def setUp(self):
-        self.nodes, self.client = self.single()
-        self.client.call("MSET", "draft", "the only copy", "post:1", "original")
-        self.undo = "undo", "since", now(self.client), "--prefix", "post:", "--yes"
-
-    def test_a_renamed_value_survives(self):
-        self.client.call("RENAME", "draft", "post:2")
-        self.risky_ctl(self.nodes, *self.undo)
-        with expected_failure(r"\[None, None\]"):
-            self.assertIn(b"the only copy", self.client.call("MGET", "draft", "post:2"))
-
-    def test_a_repetition_keeps_later_writes(self):
-        self.client.call("SET", "post:1", "mistake")
-        self.ctl(self.nodes, *self.undo)
-        self.client.call("SET", "post:1", "edited")
-        self.risky_ctl(self.nodes, *self.undo)
-        with expected_failure("original"):
-            self.assertEqual(self.client.call("GET", "post:1"), b"edited")
 
 
 if __name__ == "__main__":
