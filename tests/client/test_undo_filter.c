@@ -7,6 +7,13 @@ static struct ctl_import import;
 static struct undo_shard shards[2] = {{.name.id = 0}, {.name.id = 1}};
 static struct undo undo = {.import = &import, .shards = {&shards[0], &shards[1]}, .shard_count = 2};
 
+/* The copy engine refers to this function of kvctl.c, which has main(). */
+const char *ctl_option_name(enum ctl_option option)
+{
+    (void)option;
+    return "";
+}
+
 static void select_prefix(const char *prefix)
 {
     undo_filter_close(&undo);

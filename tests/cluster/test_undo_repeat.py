@@ -166,7 +166,19 @@ class Shards(FromNodes):
         self.assertEqual(content(self.client), later)
 
 
-class Ages(UndoTest):
+class Clocks(UndoTest):
+    def test_a_restored_lock_pauses_in_an_outage(self):
+        with Cluster(1, start=False) as cluster:
+            node = cluster.nodes[0]
+            clock = Clock(node)
+            node.environment = clock.environment
+            with cluster.start().nodes[0].client(60) as client:
+                run(client, [("KV.LOCK", "job", 600_000, "me"), ("SET", "plain", "me", "PX", 600_000), ("FLUSHALL",)])
+            self.assertEqual(self.undo(cluster, "flush")["restored"], 2)
+            node.kill()
+            clock.set_ahead(3600)
+            self.assertEqual(node.start().wait_serving().call("MGET", "job", "plain"), [b"me", None])
+
     def test_an_age_names_the_time_of_the_first_run(self):
         """By then the age includes the undo but not the mistake, so reversing it would repeat the mistake."""
         with Cluster(1, start=False) as cluster:
