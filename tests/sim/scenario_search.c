@@ -52,25 +52,32 @@ static int pending_count(struct sim *sim)
 }
 
 static struct sim *awaiting_round;
+static int awaited_count; /* The shards that the round goes to. */
 
 /* This follows every event, because the replica may request its read index within a step of RUN_UNTIL. */
 static void freeze_if_round_is_sent(enum sim_event_kind kind)
 {
     struct sim *sim = awaiting_round;
     (void)kind; /* Any event may send the round. */
-    if (pending_count(sim) != SHARD_COUNT) return;
+    if (pending_count(sim) != awaited_count) return;
     sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, DELAY_MS);
     sim->on_event = NULL;
 }
 
 /* Runs until the round after the present one has been sent, and then holds up the participant's replica. */
-static void delay_next_round(struct sim *sim)
+static void delay_round_of(struct sim *sim, int shard_count)
 {
-    RUN_UNTIL(sim, pending_count(sim) > 0 && pending_count(sim) < SHARD_COUNT)
+    RUN_UNTIL(sim, pending_count(sim) > 0 && pending_count(sim) < shard_count)
+    awaited_count = shard_count;
     awaiting_round = sim;
     sim->on_event = freeze_if_round_is_sent;
     RUN_UNTIL(sim, sim->on_event == NULL)
     sim_run_for(sim, 10);
+}
+
+static void delay_next_round(struct sim *sim)
+{
+    delay_round_of(sim, SHARD_COUNT);
 }
 
 /* The other shards execute first. Then d{c} begins to match, and then d{p} changes. */
@@ -172,10 +179,7 @@ static struct sim *begin_with_pages(uint64_t seed)
 /* Call during the round that selects. Returns once the other shard has sent its fields. */
 static void delay_fetch(struct sim *sim)
 {
-    RUN_UNTIL(sim, pending_count(sim) == 1)
-    RUN_UNTIL(sim, pending_count(sim) == 2)
-    sim_freeze(sim, sim_core(sim, PARTICIPANT, 0)->id, DELAY_MS);
-    sim_run_for(sim, 10);
+    delay_round_of(sim, 2);
 }
 
 TEST(search, a_late_page_restarts_only_if_one_of_its_keys_changes_before_the_fetch)
