@@ -190,11 +190,27 @@ static enum ctl_exit send_finalize(struct ctl *ctl, bool is_forced, bool is_dry_
     size_t count = 2;
     if (is_forced) words[count++] = kv_text("FORCE");
     if (is_dry_run) words[count++] = kv_text("DRYRUN");
-    const enum kv_err err = kv_command(ctl->kv, is_dry_run ? KV_READ : KV_WRITE, words, count,
-                                       &reply);
+    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, count, &reply);
+    if (err == KV_ERR_UNKNOWN)
+        return ctl_complain(
+            ctl, is_dry_run ? CTL_NO_ANSWER : CTL_UNKNOWN, is_dry_run ? "unavailable" : "unknown",
+            "%s, because not all shards answered in time: run kvctl doctor, then repeat this "
+            "command",
+            is_dry_run ? "nothing was changed" : "the upgrade may not be finalized");
     if (err != KV_OK) return ctl_failed(ctl, err);
     *is_needed = reply->integer != 0;
     return CTL_DONE;
+}
+
+static void note_compact_layout(const struct ctl *ctl)
+{
+    const struct kv_bytes words[] = {kv_text("CONFIG"), kv_text("GET"), kv_text("data-layout")};
+    const struct kv_reply *reply = NULL;
+    if (kv_command(ctl->kv, KV_READ, words, 3, &reply) == KV_OK &&
+        streq(ctl_field_text(reply, "data-layout"), "compact"))
+        ctl_note(ctl, &(struct ctl_progress){0},
+                 "data-layout is compact, so that data which may be from release 0.4 keeps its "
+                 "size; for faster partial writes to strings, see docs/reference/strings.md");
 }
 
 static void put_outcome(const struct ctl *ctl, bool is_needed, bool is_dry_run)
@@ -236,6 +252,7 @@ enum ctl_exit ctl_upgrade_finalize(struct ctl *ctl, const struct ctl_args *args)
     }
     if (exit == CTL_DONE) {
         ctl_sync_wait(ctl, &sync);
+        if (is_needed && !is_dry_run) note_compact_layout(ctl);
         put_outcome(ctl, is_needed, is_dry_run);
     }
     ctl_sync_close(&sync);

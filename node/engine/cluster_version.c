@@ -29,6 +29,7 @@ static int parse_level(struct slice text)
 
 static int applied_level(const struct shard *shard, struct slice key)
 {
+    if (shard->store == NULL) return NO_RECORD;
     const struct keydir_entry *entry = keydir_find(store_keys(shard->store), key);
     if (entry == NULL || !keydir_info(entry).is_inline) return NO_RECORD;
     return parse_level(keydir_info(entry).inline_value);
@@ -51,6 +52,7 @@ static void log_level(struct shard *shard, struct slice key, uint8_t level)
 
 uint8_t cluster_version_logged(const struct shard *shard)
 {
+    if (shard->store == NULL) return shard->version.logged;
     const int level = applied_level(shard, LEVEL_KEY);
     return level == NO_RECORD ? 0 : (uint8_t)level;
 }
@@ -62,9 +64,10 @@ bool cluster_version_is_global(struct slice key, struct slice value)
 
 /* ---- the baseline ---------------------------------------------------------------------------- */
 
+/* A log that is being repaired shows no keys either. */
 static bool is_empty(const struct shard *shard)
 {
-    return spaces_sum_keys(store_spaces(shard->store), keydir_count) == 0;
+    return shard->store == NULL || spaces_sum_keys(store_spaces(shard->store), keydir_count) == 0;
 }
 
 /* True if a member has connected before this node's start, but not since. */
@@ -103,8 +106,10 @@ static struct cluster_baseline infer_baseline(const struct shard *shard)
     const struct identity *identity = shard->core->identity;
     const bool has_keys = shard->is_sharded || !is_empty(shard);
     const uint8_t oldest = oldest_seen(shard);
+    /* It must remain possible to remove the missing member. */
     if (has_keys && misses_member(shard->peers))
-        return (struct cluster_baseline){0, BASELINE_PENDING};
+        return (struct cluster_baseline){oldest < WIRE_LEVEL_MEMBERS ? oldest : WIRE_LEVEL_MEMBERS,
+                                         BASELINE_PENDING};
     if (oldest < WIRE_LEVEL_FINALIZE) return (struct cluster_baseline){oldest, BASELINE_INFERRED};
 
     /* Release 0.5 would have left a record here. A restored backup may be from a single node. */
@@ -196,7 +201,9 @@ bool cluster_version_is_unknown(const struct shard *shard, uint8_t level)
 
 bool cluster_version_can_roll_back(const struct shard *shard)
 {
-    return cluster_version_assumed(shard) < WIRE_LEVEL;
+    /* The identity knows better while the log is replayed or repaired. */
+    return cluster_version_assumed(shard) < WIRE_LEVEL &&
+           (shard->was_ready || !shard->core->identity->has_cluster_version_9);
 }
 
 bool cluster_version_use(struct shard *shard, uint8_t level)

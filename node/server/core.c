@@ -633,6 +633,7 @@ void core_stop(struct core *core, uint64_t now_ms)
     core->is_leaving = core_state_of(core)->is_held = false;
     if (core->stage == CORE_LEFT) core->stage = CORE_STOPPED;
     if (core->stage != CORE_RUNNING) return;
+    if (core->shard->store != NULL) peering_record_version(core);
     begin_stop(core);
     vitals_announce_shutdown(core);
     logger_write(core, CONFIG_INFO, "stopping", "stopping");

@@ -188,6 +188,16 @@ class Finalize(Case):
         replace(last, TODAY)
         self.expect_version(VERSION)
 
+    def test_a_shard_without_a_quorum_prevents_it(self):
+        last = self.start_old()[-1]
+        self.cluster.add_shard(last)
+        self.restart_all(TODAY)
+        last.kill()
+        self.assertIn("nothing was changed", kvctl("--timeout", "6s", "upgrade", "finalize", "--yes", "--force", cluster=self.cluster, code=3))
+        last.start().wait_serving()
+        self.cluster.shard_leader(1)
+        self.expect_version(PREVIOUS_VERSION)
+
     def test_an_application_user_may_not_finalize(self):
         node, = self.start_old(1)
         node.call("ACL", "SETUSER", "app", "on", ">secret", "allkeys", "+@read", "+@write", "+@scripting")

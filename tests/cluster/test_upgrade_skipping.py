@@ -47,6 +47,18 @@ class From04(test_rollback.Case):
         self.assertRaisesRegex(ReplyError, "kvctl upgrade finalize", upgraded[0].call, *NEW_COMMAND, timeout=60)
         self.expect_rollback(last)
 
+    def test_a_member_that_died_before_the_upgrade_can_be_removed_without_finalizing(self):
+        node, _, dead = self.start_old()
+        self.cluster.wait_connected()
+        node.call("SET", "key", 1)
+        dead.kill()
+        self.cluster.nodes.remove(dead)
+        self.restart_all(TODAY)
+        self.assertRaisesRegex(ReplyError, "^TRYAGAIN", node.call, *CREATE)
+        self.kvctl("member", "remove", dead.name, "--yes")
+        self.expect_version(7)
+        self.assertEqual("OK", node.call(*CREATE))
+
     def test_a_new_shard_waits_for_finalizing_after_a_restart_of_all_nodes(self):
         node = self.start_old()[0]
         self.cluster.wait_connected()
