@@ -176,6 +176,50 @@ static void note_promise(struct peer_memory *memory, const struct peer_promise *
     memory->vote = promise->vote;
 }
 
+static bool has_offer(const struct introduction *from, const struct peer *peer)
+{
+    const struct peer_identity offered = {.incarnation = peer->offered_incarnation,
+                                          .start_id = peer->offered_start_id};
+    /* The offered start may be an ancestor of the displaced one. */
+    const bool is_displaced = peer_process(&from->identity) == peer_process(&peer->identity);
+    return peer->offer_made.term != 0 && !is_displaced &&
+           from->identity.directory_id == peer->identity.directory_id &&
+           from->identity.incarnation >= offered.incarnation && is_descendant(from, &offered);
+}
+
+static bool meets_offer(const struct wire_frame *frame, const struct introduction *from,
+                        const struct peer *peer)
+{
+    return has_offer(from, peer) && (frame->flags & WIRE_FLAG_QUARANTINED) != 0 &&
+           from->promise.term > peer->offer_made.term &&
+           from->identity.incarnation > peer->offer_made.incarnation;
+}
+
+static bool is_offered_start(const struct introduction *from, const struct peer *peer)
+{
+    return has_offer(from, peer) && from->identity.incarnation == peer->offered_incarnation;
+}
+
+static bool can_rejoin(const struct wire_frame *frame, const struct introduction *from,
+                       const struct peer *peer)
+{
+    return frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_FINALIZE &&
+           from->identity.directory_id == peer->identity.directory_id;
+}
+
+/* From now on, the displaced process is not heard, so this node counts no vote of it in a later term. */
+static void make_offer(const struct peers *peers, const struct introduction *from,
+                       struct peer *peer)
+{
+    const uint64_t term = peers->self_promise.term;
+    if (term == 0) return;
+    peer->offered_incarnation = from->identity.incarnation;
+    peer->offered_start_id = from->identity.start_id;
+    if (peer->offer_made.term != 0) return;
+    peer->offer_made.term = term > peer->memory.term ? term : peer->memory.term;
+    peer->offer_made.incarnation = peer->identity.incarnation;
+}
+
 /* Why its data directory is not the one that we know, or NULL. */
 static const char *outdated(const struct wire_frame *frame, const struct introduction *from,
                             const struct peer *peer)
@@ -188,6 +232,8 @@ static const char *outdated(const struct wire_frame *frame, const struct introdu
         return "its data directory is not the one seen before under its id (disk lost? `kvctl "
                "member replace`)";
     }
+    if (meets_offer(frame, from, peer)) return NULL;
+    if (is_offered_start(from, peer)) return HANDSHAKE_DISPLACED_TEXT;
     if (from->identity.incarnation < seen->incarnation) return OLDER_COPY;
     if (!is_descendant(from, seen)) return OLDER_COPY ": another copy was started";
     return lapse(frame, &from->promise, &peer->memory);
@@ -258,6 +304,49 @@ static void note_change(struct peers *peers, const struct wire_frame *frame,
     buf_append(&peers->heard.payload, from->change.data, from->change.size);
 }
 
+struct peer *handshake_inspect(struct peers *peers, struct slice bytes, const char *certified,
+                               struct handshake_hello *hello)
+{
+    struct wire_frame frame;
+    struct introduction from;
+    uint64_t size = 0;
+    if (wire_decode(bytes, &frame, &size) != OK || frame.type != WIRE_HELLO ||
+        !decode(&frame, &from))
+        return NULL;
+    struct peer *peer = peers_find(peers, frame.from);
+    if (objection(peers, &frame, from.token_hash, peer) != NULL ||
+        (certified != NULL && is_impostor(peers, peer, slice_text(from.identity.name), certified)))
+        return NULL;
+
+    *hello = (struct handshake_hello){.identity = from.identity,
+                                      .is_outdated = outdated(&frame, &from, peer) != NULL,
+                                      .can_rejoin = can_rejoin(&frame, &from, peer),
+                                      .has_offer = is_offered_start(&from, peer) ||
+                                                   meets_offer(&frame, &from, peer)};
+    return peer;
+}
+
+static void accept_process(const struct wire_frame *frame, struct introduction *from,
+                           struct peer *peer)
+{
+    struct peer_identity *said = &from->identity;
+    if (meets_offer(frame, from, peer)) peer->memory = (struct peer_memory){0};
+    peer->offer_made = (struct peer_offer){0};
+    if (frame->type == WIRE_WELCOME &&
+        (!peer->is_detour || said->start_id != peer->identity.start_id))
+        peer->is_unlisted = peer->is_detour;
+
+    take_tls_address(said->http_address, said->cluster_client_address, said->tls_cluster_address);
+    take_tls_address(said->http_address, said->client_address, said->tls_client_address);
+    peer->identity = *said;
+    if (frame->type == WIRE_HELLO) {
+        note_promise(&peer->memory, &from->promise);
+        peer->has_pinged = false;
+    }
+    peer->is_known = true;
+    handshake_flags(peer, frame->flags);
+}
+
 enum err handshake_read(struct peers *peers, const struct wire_frame *frame, const char *certified,
                         char *message, enum handshake_refusal *kind)
 {
@@ -275,34 +364,41 @@ enum err handshake_read(struct peers *peers, const struct wire_frame *frame, con
                  peers->self.name, (unsigned long long)frame->from, certified);
         return ERR_FOREIGN;
     }
-    note_change(peers, frame, &from);
     const char *why = objection(peers, frame, from.token_hash, peer);
+    /* Copies of the members may have formed a cluster with the same id, and changed its membership. */
+    if (why != NULL && !peers->has_leader) note_change(peers, frame, &from);
     if (why == NULL) {
         why = outdated(frame, &from, peer);
         if (why != NULL) *kind = HANDSHAKE_OUTDATED;
+        if (why != NULL && can_rejoin(frame, &from, peer)) {
+            if (frame->type == WIRE_WELCOME && peer->may_displace && !peer->is_detour)
+                make_offer(peers, &from, peer);
+            if (is_offered_start(&from, peer)) *kind = HANDSHAKE_OFFER;
+        }
     }
     if (why != NULL) {
         snprintf(message, MESSAGE_SIZE, "%s refuses %s (%016llx): %s", peers->self.name,
                  from.identity.name, (unsigned long long)frame->from, why);
         return ERR_FOREIGN;
     }
-    struct peer_identity *said = &from.identity;
-    take_tls_address(said->http_address, said->cluster_client_address, said->tls_cluster_address);
-    take_tls_address(said->http_address, said->client_address, said->tls_client_address);
-    peer->identity = *said;
-    if (frame->type == WIRE_HELLO) note_promise(&peer->memory, &from.promise);
-    peer->is_known = true;
-    handshake_flags(peer, frame->flags);
+    note_change(peers, frame, &from);
+    accept_process(frame, &from, peer);
     return OK;
 }
 
-void handshake_refuse(const struct peers *peers, uint64_t to, const char *text,
+void handshake_refuse(struct peers *peers, uint64_t to, const char *text,
                       enum handshake_refusal kind, struct buf *out)
 {
     const struct wire_frame frame = handshake_frame(peers, to, WIRE_REFUSE);
     const uint64_t start = wire_begin(out, &frame);
     buf_sized(out, slice_text(text));
-    buf_u32(out, kind);
+    buf_u32(out, kind == HANDSHAKE_OFFER ? HANDSHAKE_OUTDATED : kind);
+    if (kind == HANDSHAKE_OFFER) {
+        const struct peer *peer = peers_find(peers, to);
+        CHECK(peer != NULL);
+        buf_u64(out, peer->offer_made.term);
+        buf_u64(out, peer->offer_made.incarnation);
+    }
     wire_end(out, start);
 }
 
@@ -314,11 +410,18 @@ void handshake_refuse_unknown(const char *text, struct buf *out)
     wire_end(out, start);
 }
 
-enum handshake_refusal handshake_refusal(const struct wire_frame *frame, char *message)
+enum handshake_refusal handshake_refusal(const struct wire_frame *frame, char *message,
+                                         struct peer_offer *offer)
 {
     struct reader reader = reader_of(frame->body);
     const struct slice text = reader_sized(&reader);
     const uint32_t kind = reader_u32(&reader);
+    *offer = (struct peer_offer){0};
+    if (kind == HANDSHAKE_OUTDATED && !reader.bad && reader.at != reader.end) {
+        offer->term = reader_u64(&reader);
+        offer->incarnation = reader_u64(&reader);
+        reader.bad |= offer->incarnation > GUARD_INDEX_MAX;
+    }
     if (!reader.bad && reader.at == reader.end && text_copy(text, message, MESSAGE_SIZE)) {
         return kind <= HANDSHAKE_REMOVED ? (enum handshake_refusal)kind : HANDSHAKE_OTHER;
     }

@@ -39,6 +39,13 @@ static COLD enum err refuse(struct peers *peers, struct link *link, uint64_t to,
     return err;
 }
 
+void link_welcome(const struct peers *peers, struct link *link, uint64_t to)
+{
+    CHECK(!link->is_welcomed);
+    link->is_welcomed = true;
+    handshake_write(peers, to, WIRE_WELCOME, &link->out);
+}
+
 /* The first frame must be a HELLO of somebody whom we know. */
 static COLD enum err greet(struct peers *peers, struct link *link, const struct wire_frame *frame,
                            char *message)
@@ -56,7 +63,7 @@ static COLD enum err greet(struct peers *peers, struct link *link, const struct 
         return err;
     }
     link->from = frame->from;
-    handshake_write(peers, link->from, WIRE_WELCOME, &link->out);
+    if (!link->is_welcomed) link_welcome(peers, link, link->from);
     return OK;
 }
 

@@ -12,11 +12,14 @@ struct link {
     uint64_t from;         /* node id, 0 until the handshake is done */
     const char *certified; /* see handshake.h */
     bool refused;          /* close once out is sent */
+    bool is_welcomed;
     struct fragment_part parts[FRAGMENT_CLASS_COUNT];
 };
 void link_init(struct link *link);
 void link_close(struct link *link);
 void link_feed(struct link *link, struct slice bytes); /* copies */
+/* Queues the WELCOME ahead of the handshake, which may still end with a REFUSE. */
+void link_welcome(const struct peers *peers, struct link *link, uint64_t to);
 /* Returns the next valid frame; the handshake is handled internally. The frame is borrowed until the next
  * link_feed() or link_next(). A fragmented frame is returned when complete. Until then each fragment is returned as
  * a sign of life: WIRE_FRAGMENT, with the frame's type in @part and the body received so far.

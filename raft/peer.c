@@ -4,6 +4,7 @@
 
 #include "raft/guard.h"
 #include "raft/handshake.h"
+#include "storage/base/hash.h"
 
 #define MESSAGE_SIZE 256u
 /* Bytes that were taken are dropped from the front of the queue in big steps, not at each frame. */
@@ -388,16 +389,25 @@ const char *peer_client_address(const struct peer_identity *node, bool is_cluste
     return is_cluster ? node->cluster_client_address : node->client_address;
 }
 
+/* Copies of a directory share a start id if no peer had accepted that start. The address then tells them apart. */
+uint64_t peer_process(const struct peer_identity *node)
+{
+    const uint64_t start = (node->directory_id * 31 + node->incarnation) * 31 + node->start_id;
+    return hash64_seeded(node->client_address, strlen(node->client_address), start) >> 1 | 1;
+}
+
 void peer_up(struct peers *peers, struct peer *peer)
 {
     peer_down(peer);
     peer->link_count++;
+    peer->is_dialed = true;
     handshake_write(peers, peer->identity.node_id, WIRE_HELLO, &peer->out);
 }
 
 void peer_down(struct peer *peer)
 {
     peer->is_connected = false;
+    peer->is_dialed = false;
     peer->certified = NULL;
     peer->in.size = 0;
     peer->out.size = 0;
@@ -411,8 +421,9 @@ static void note_refusal(struct peers *peers, struct peer *peer, const char *tex
                          enum handshake_refusal kind)
 {
     (void)snprintf(peer->refusal, sizeof peer->refusal, "%s", text);
+    peer->offer_received = (struct peer_offer){0};
     peer->refuses = kind == HANDSHAKE_OUTDATED;
-    /* For good: who takes us back later has forgotten, which makes the directory no better. */
+    /* A later WELCOME may only mean that the peer has forgotten. See node/replication/rejoin.h. */
     if (kind == HANDSHAKE_OUTDATED) peers->self_refused = true;
     if (kind == HANDSHAKE_REMOVED) peers->self_removed = true;
 }
@@ -425,8 +436,10 @@ static enum err answer_read(struct peers *peers, struct peer *peer, const struct
         /* What another cluster's node at this address says of our directory means nothing. */
         const bool is_member = frame->from == peer->identity.node_id &&
                                frame->cluster_id == peers->cluster_id;
-        const enum handshake_refusal kind = handshake_refusal(frame, message);
+        struct peer_offer offer;
+        const enum handshake_refusal kind = handshake_refusal(frame, message, &offer);
         note_refusal(peers, peer, message, is_member ? kind : HANDSHAKE_OTHER);
+        if (peer->refuses) peer->offer_received = offer;
         return ERR_FOREIGN;
     }
     if (frame->type != WIRE_WELCOME || peer->is_connected) {

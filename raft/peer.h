@@ -53,6 +53,8 @@ struct peer_identity {
     char tls_client_address[ADDRESS_SIZE_MAX + 1], tls_cluster_address[ADDRESS_SIZE_MAX + 1];
 };
 const char *peer_client_address(const struct peer_identity *node, bool is_cluster, bool is_tls);
+/* Tells the processes apart that use one node id. The result is neither 0 nor above INT64_MAX. */
+uint64_t peer_process(const struct peer_identity *node);
 
 /* What a node has promised, as its disk has it. */
 struct peer_promise {
@@ -69,6 +71,12 @@ struct peer_memory {
     uint64_t ack_term;  /* the newest term that we led, */
     uint64_t ack_index; /* and what it acknowledged to us then */
     uint64_t base_term; /* in which it was offered a base, which may end before that */
+};
+
+/* The condition for accepting an outdated directory again: a quarantine in a higher term and incarnation. */
+struct peer_offer {
+    uint64_t term; /* 0: there is no offer. */
+    uint64_t incarnation;
 };
 
 /* All zero: the place is empty. */
@@ -103,6 +111,19 @@ struct peer {
     char listed_address[ADDRESS_SIZE_MAX + 1]; /* the peer address from the membership */
     /* Why it does not talk to us, in its own words; empty: it does, or was never met */
     char refusal[256];
+    /* See node/replication/claim.h. */
+    bool is_dialed;    /* The outgoing connection is up, but perhaps not welcomed yet. */
+    bool is_detour;    /* It goes to another address than the listed one. */
+    bool is_unlisted;  /* Its process has never answered at the listed address. Persistent. */
+    bool may_displace; /* An outdated process that sends a WELCOME now gets an offer. */
+    bool has_pinged;   /* It has sent a PING since its last HELLO, so is_outdated is current. */
+    bool is_outdated;  /* It reports that it was refused, and does not vote. */
+    struct peer_offer offer_made, offer_received;
+    uint64_t offered_incarnation, offered_start_id; /* The start to which offer_made applies. */
+    /* See node/replication/membership/addresses.h. */
+    uint64_t dialed;     /* The hash of the address of the outgoing connection. */
+    bool was_at_listed;  /* It has answered at its listed address since this node started. */
+    uint64_t overridden; /* The hash of a logged address that the option `cluster` replaces. */
 };
 
 /* A change of the members that is committed. */
@@ -131,6 +152,8 @@ struct peers {
     struct peer_change self_change;
     /* A newer membership change that another node reported. It stays here until follow_turn() consumes it. */
     struct peer_change heard;
+    bool
+        has_leader; /* The log then brings membership changes, so those of strangers are ignored. */
     bool self_removed; /* A member reported that this node was removed. */
     /* Much else is kept by place, so a node never changes its own; the place of one that went is empty, and then that
      * of another one. */
@@ -141,6 +164,10 @@ struct peers {
 static inline bool peer_exists(const struct peer *peer)
 {
     return peer->identity.node_id != 0;
+}
+static inline bool peer_is_sound(const struct peer *peer)
+{
+    return peer->is_connected && !peer->quarantined && !peer->is_outdated;
 }
 
 void peers_init(struct peers *peers, const struct peer_identity *self, uint64_t cluster_id,

@@ -6,8 +6,10 @@
 #include "node/engine/shard.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/replication/leader.h"
 #include "node/replication/membership/follow.h"
 #include "node/replication/outage.h"
+#include "node/replication/ping.h"
 #include "node/replication/readindex.h"
 #include "node/server/util/context.h"
 #include "node/server/util/logger.h"
@@ -54,7 +56,7 @@ uint64_t peering_known(const struct core *core)
     for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct peer_identity *identity = &core->peers->list[i].identity;
         known = known * 31 + identity->directory_id + 7 * identity->incarnation;
-        known = known * 31 + identity->start_id;
+        known = known * 31 + identity->start_id + core->peers->list[i].is_unlisted;
     }
     return known;
 }
@@ -96,9 +98,27 @@ enum err peering_accepted(struct core *core)
     return persist_flag(core, &core->identity->is_accepted);
 }
 
+static void announce_outdated(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++)
+        (void)ping_send(core, &core->peers->list[i], 0); /* A new connection repeats it. */
+}
+
 void peering_outdated(struct core *core)
 {
-    if (core->peers->self_refused) (void)persist_flag(core, &core->identity->is_outdated);
+    if (!core->peers->self_refused || core->identity->is_outdated) return;
+    (void)persist_flag(core, &core->identity->is_outdated); /* The next refusal retries. */
+    announce_outdated(core);
+}
+
+enum err peering_clear_outdated(struct core *core)
+{
+    core->identity->is_outdated = false;
+    const enum err err = peering_save(core);
+    if (err == ERR_IO || err == ERR_READ_ONLY) fatal(EXIT_DISK, "file identity: %s", err_name(err));
+    core->identity->is_outdated = core->peers->self_refused = err != OK;
+    announce_outdated(core);
+    return err;
 }
 
 void peering_announce_start(struct core *core)
@@ -115,6 +135,7 @@ void peering_prepare_handshake(struct core *core)
 {
     struct store *store = core->shard->store;
     struct peer_promise *promise = &core->peers->self_promise;
+    core->peers->has_leader = core->shard->replica != NULL && leader_in_reach(core);
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
     const uint8_t level = cluster_version_logged(core->shard);
@@ -156,7 +177,8 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
                        why);
     } else if (core->peers->self_refused) {
         (void)snprintf(text, size,
-                       "refused before: its data directory is an older copy, so it does not vote");
+                       "refused before: its data directory is an older copy or a duplicate, so it "
+                       "does not vote");
     }
     buf_close(&names);
     /* Sanitize the peer's text, which ends up in JSON and HTML. */
@@ -209,12 +231,26 @@ enum err peering_reincarnate(struct core *core)
     return OK;
 }
 
+void peering_skip_incarnations(struct core *core, uint64_t incarnation)
+{
+    struct identity *identity = core->identity;
+    /* Peers look up the start that they know by its distance, as far as the list of past starts reaches. */
+    if (incarnation > identity->incarnation + PEER_STARTS_MAX)
+        identity->incarnation = incarnation - PEER_STARTS_MAX;
+    while (identity->incarnation < incarnation)
+        identity_reincarnate(identity, hash64_seeded("renew", 5, core->seed));
+}
+
+void peering_redial(struct core *core, uint64_t node_id)
+{
+    peering_lost(core, node_id);
+    core->net->peer_close(core->net->context, node_id);
+}
+
 void peering_reconnect(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers->count; i++) {
         const uint64_t node_id = core->peers->list[i].identity.node_id;
-        if (node_id == 0) continue;
-        peering_lost(core, node_id);
-        core->net->peer_close(core->net->context, node_id);
+        if (node_id != 0) peering_redial(core, node_id);
     }
 }

@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "node/replication/claim.h"
 #include "raft/link.h"
 #include "raft/peer.h"
 #include "storage/base/err.h"
@@ -28,6 +29,8 @@ struct core_link {
     void *connection;
     uint64_t opened_ms;
     uint64_t welcomed; /* our start id, as sent to its node */
+    uint64_t process;  /* The peer_process() of its node, once it is admitted. */
+    struct claim_hold hold;
 };
 
 struct peering {
@@ -40,6 +43,10 @@ struct peering {
     struct peering_logged non_member_logged;
     struct peering_logged link_logged[PEERS_MAX]; /* Per peer: incoming connections. */
     struct peering_logged dial_logged[PEERS_MAX]; /* Per peer: outgoing connections. */
+    struct claims claims[PEERS_MAX];
+    bool is_rejoining;                         /* The quarantine must not end yet, see rejoin.h. */
+    char listed_address[ADDRESS_SIZE_MAX + 1]; /* Where the other members dial this one. */
+    uint64_t overridden;                       /* As in struct peer, for this node. */
 };
 
 /* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
@@ -48,6 +55,10 @@ enum err peering_save(struct core *core);
 void peering_record_version(struct core *core);
 /* Starts a new incarnation, as a restart does, so that earlier frames are rejected. Returns disk errors. */
 enum err peering_reincarnate(struct core *core);
+/* Makes the next incarnation exceed @incarnation. peering_reincarnate() must follow. */
+void peering_skip_incarnations(struct core *core, uint64_t incarnation);
+/* Closes the outgoing connection to @node_id. The host dials again. */
+void peering_redial(struct core *core, uint64_t node_id);
 /* Closes the outgoing peer connections, so that new handshakes send this node's identity again. */
 void peering_reconnect(struct core *core);
 /* Makes subsequent frames identify the current start of this node. */
@@ -64,6 +75,8 @@ enum err peering_remember(struct core *core, uint64_t before);
 enum err peering_accepted(struct core *core);
 /* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone. */
 void peering_outdated(struct core *core);
+/* Removes that mark. Returns disk errors. */
+enum err peering_clear_outdated(struct core *core);
 
 /* True if the incoming connection from @node_id is open. */
 bool peering_linked(const struct core *core, uint64_t node_id);

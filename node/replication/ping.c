@@ -1,11 +1,13 @@
 #include "node/replication/ping.h"
 
 #include "node/engine/shard.h"
+#include "node/replication/claim.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/server/util/context.h"
 
 #define BODY_SIZE 12u
 #define FLAG 1u
+#define FLAG_OUTDATED 2u
 #define OVERDUE_MS 3000u
 #define STOPPING_MS 2u       /* PING interval while the node is stopping */
 #define SHARD_PING_MS 30000u /* Shard 0 measures the round trips between the same nodes. */
@@ -21,8 +23,34 @@ static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t nu
 {
     uint8_t body[BODY_SIZE];
     put_u64(body, number);
-    put_u32(body + 8, flag ? FLAG : 0);
+    put_u32(body + 8, (flag ? FLAG : 0) | (core->peers->self_refused ? FLAG_OUTDATED : 0));
     return peer_send(core->peers, peer, type, slice_of(body, sizeof body));
+}
+
+bool ping_send(struct core *core, struct peer *peer, uint64_t number)
+{
+    CHECK((number & WALL_CLOCK_REQUEST) == 0);
+    return peer->is_connected && peer->level >= WIRE_LEVEL_TYPES &&
+           core->peers->self_level >= WIRE_LEVEL_TYPES &&
+           send(core, peer, WIRE_PING, number, false);
+}
+
+static bool is_from_outdated(const struct wire_frame *frame)
+{
+    return frame->type == WIRE_PING && frame->body.size >= BODY_SIZE &&
+           (get_u64(frame->body.data) & WALL_CLOCK_REQUEST) == 0 &&
+           (get_u32(frame->body.data + 8) & FLAG_OUTDATED) != 0;
+}
+
+bool ping_reports_outdated(struct slice frames)
+{
+    struct wire_frame frame;
+    uint64_t size = 0;
+    while (wire_decode(frames, &frame, &size) == OK) {
+        if (is_from_outdated(&frame)) return true;
+        frames = slice_of(frames.data + size, frames.size - size);
+    }
+    return false;
 }
 
 static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *row)
@@ -132,11 +160,15 @@ enum err ping_receive(struct core *core, const struct wire_frame *frame)
     if ((number & WALL_CLOCK_REQUEST) != 0) return wall_clock_receive(core->shard, frame);
     const bool flag = (get_u32(frame->body.data + 8) & FLAG) != 0;
     if (frame->type == WIRE_PING) {
+        peer->has_pinged = true;
+        peer->is_outdated = is_from_outdated(frame);
         (void)send(core, peer, WIRE_PONG, number, flag && forwards_nothing_to(core, frame->from));
     } else if (number == row->number && number != 0) {
         row->number = 0;
         row->round_trip_us = (clock_ns(core) - row->sent_ns) / 1000 + 1;
         if (row->is_parting) row->has_stopped_forwarding = flag;
+    } else {
+        claim_answered(core, peer, number);
     }
     return OK;
 }

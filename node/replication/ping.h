@@ -3,6 +3,7 @@
  *   PING   0 u64 number   8 u32 flags: 1, the sender stops
  *   PONG   0 u64 the number of the PING   8 u32 flags: 1, the sender forwards nothing to the receiver
  *
+ * Flag 2 of both: the sender was refused as an outdated copy, and does not vote.
  * A number with its top bit set belongs to node/engine/wall_clock.h.
  *
  * These frames use the same queues and event loop as all others, so the round trip equals that of Raft messages. */
@@ -12,6 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
 
@@ -65,5 +67,10 @@ uint64_t ping_lag_ms(const struct core *core, const struct peer *peer);
 /* True when a former leader may exit. Peers learn of the new leader later than this node does. A write that they
  * forward meanwhile would be UNCERTAIN unless this node is still there to redirect it. */
 bool ping_none_forwarding(const struct core *core);
+/* Sends an extra PING, which also reports whether this node is outdated. claim_answered() gets the PONG. Returns false
+ * if it was not sent. */
+bool ping_send(struct core *core, struct peer *peer, uint64_t number);
+/* True if a PING among the encoded @frames reports that its sender is outdated. */
+bool ping_reports_outdated(struct slice frames);
 
 #endif

@@ -83,6 +83,13 @@ static int exit_code_of(enum err err)
     }
 }
 
+/* False if the option `cluster` only supplies the addresses of current members. */
+static bool lists_initial_members(const struct core *core)
+{
+    return core->shard->id == 0 &&
+           !listed_names_members(core->config, core->identity, core->roster);
+}
+
 static void introduce(struct core *core)
 {
     const struct config *config = core->config;
@@ -110,10 +117,11 @@ static void introduce(struct core *core)
     if (core->identity->is_outdated) {
         logger_write(
             core, CONFIG_WARN, "directory_outdated",
-            "another node knew a newer copy of this data directory: this node neither votes "
-            "nor leads; stop it and put back the directory that it used last");
+            "another node knew another copy of this data directory: this node neither votes "
+            "nor leads until all members accept it; if it is a booted copy, stop it "
+            "(docs/operating/copies.md)");
     }
-    if (listed_names_former_peers(config, core->identity)) {
+    if (listed_names_former_peers(config, core->identity) && lists_initial_members(core)) {
         logger_write(core, CONFIG_WARN, "cluster_left_behind",
                      "cluster: the option lists nodes that were dropped when this node was "
                      "recovered or restored alone; continuing as a single node");
@@ -169,8 +177,9 @@ enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *
         return err;
     }
     err = identity_open(core->config, core->disk, random, core->identity, message);
-    if (err == OK) err = listed_check(core->config, core->identity, message);
     if (err == OK) err = roster_read(core->disk, core->identity, core->roster, message);
+    if (err == OK && lists_initial_members(core))
+        err = listed_check(core->config, core->identity, message);
     if (err == OK) {
         introduce(core);
         err = identity_load_peers(core->disk, core->peers, message);

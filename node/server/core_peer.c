@@ -2,13 +2,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/monitoring/finding.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/vitals.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
+#include "node/replication/membership/addresses.h"
 #include "node/replication/membership/conf_change.h"
+#include "node/replication/membership/follow.h"
+#include "node/replication/rejoin.h"
 #include "node/server/abandon.h"
 #include "node/server/core_inner.h"
 #include "node/sharding/bus/bus.h"
@@ -21,9 +25,9 @@
 #define LINKS_MAX (4u * PEERS_MAX)
 #define SAY_AGAIN_MS 60000u
 #define UNSAVED "its identity cannot be saved to disk, so it must reconnect: "
-#define ADVICE_REFUSED                                                                             \
-    "; this node neither votes nor leads: stop it and put back the directory that it used last "   \
-    "(docs/operating/troubleshooting.md, \"When a node is gone\")"
+
+static void close_link(struct core *core, struct core_link *link);
+static void resume_held_links(struct core *core);
 
 uint32_t core_peer_count(const struct core *core)
 {
@@ -81,7 +85,8 @@ void core_peer_missed(struct core *core, uint64_t node_id, const char *why)
 const char *core_peer_announced(struct core *core, uint64_t node_id)
 {
     const struct peer *peer = peers_find(core->peers, node_id);
-    return peer != NULL && peer->is_known ? peer->identity.peer_address : NULL;
+    if (peer == NULL || claim_is_probing(core, peer)) return NULL;
+    return addresses_alternative(core, peer);
 }
 
 void core_peer_up(struct core *core, uint64_t node_id)
@@ -105,8 +110,12 @@ static void give_up_peer(struct core *core, struct peer *peer, const char *why)
     const uint64_t node_id = peer->identity.node_id;
     peering_outdated(core);
     if (may_say(core, logged_of(core, core->peering->dial_logged, node_id), why)) {
-        logger_write(core, CONFIG_WARN, "peer_failed", "%s (%s): %s%s", peer->identity.name,
-                     peer->identity.peer_address, why, peer->refuses ? ADVICE_REFUSED : "");
+        char advice[FINDING_TEXT_SIZE] = "";
+        if (peer->refuses)
+            (void)finding_refusal_advice(core->identity->name, peer->refusal, advice);
+        logger_write(core, CONFIG_WARN, "peer_failed", "%s (%s): %s%s%s", peer->identity.name,
+                     peer->identity.peer_address, why,
+                     peer->refuses ? "; this node neither votes nor leads. " : "", advice);
     }
     core_peer_down(core, node_id);
     outage_note(core, node_id, why);
@@ -139,6 +148,17 @@ void core_peer_distrusted(struct core *core, uint64_t node_id, const char *why)
                  peer->identity.peer_address, why);
 }
 
+/* Only one process at a time is heard as @peer. Two copies may have the same incarnation. */
+static void close_displaced_link(struct core *core, const struct peer *peer)
+{
+    LIST_EACH(struct core_link, link, &core->peering->links, all) {
+        if (link->link.from != peer->identity.node_id) continue;
+        if (peer->offer_made.term != 0 || link->process != peer_process(&peer->identity))
+            close_link(core, link);
+        return;
+    }
+}
+
 void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, uint64_t size)
 {
     char message[256] = "";
@@ -146,8 +166,14 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
     if (peer == NULL) return;
     const uint64_t before = peering_known(core);
     const bool was_connected = peer->is_connected;
+    peering_prepare_handshake(core);
+    peer->may_displace = claim_may_displace(core, peer);
     enum err err = peer_feed(core->peers, peer, slice_of(data, size), message);
+    close_displaced_link(core, peer);
     if (err == OK && peer->is_connected && !was_connected) {
+        claim_welcomed(core, peer);
+        if (addresses_welcomed(core, peer)) follow_list(core);
+        addresses_correct(peer);
         err = peering_remember(core, before);
         if (err == OK) err = peering_accepted(core);
         if (err != OK) (void)snprintf(message, sizeof message, UNSAVED "%s", err_name(err));
@@ -159,16 +185,19 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
     if (peer->is_connected && !was_connected) {
         core->peering->dial_logged[peer - core->peers->list].text = 0;
         plaintext_guard_announce(core, peer);
+        if (core->peers->self_refused) (void)ping_send(core, peer, 0); /* Reports just that. */
         pubsub_peer_up(core, peer);
         logger_write(core, CONFIG_INFO, "peer_connected", "connected to %s%s", peer->identity.name,
                      peer->certified != NULL ? " over TLS" : "");
         if (strcmp(peer->identity.peer_address, peer->listed_address) != 0) {
-            logger_write(core, CONFIG_WARN, "peer_address_differs",
-                         "%s is at %s, not at %s: run `kvctl member address %s %s`, or it may be "
-                         "unreachable after a restart",
-                         peer->identity.name, peer->identity.peer_address, peer->listed_address,
-                         peer->identity.name, peer->identity.peer_address);
+            logger_write(
+                core, CONFIG_WARN, "peer_address_differs",
+                "%s is at %s, not at %s: if it has moved, run `kvctl member address %s %s`; "
+                "if that is a copy of the member, stop it",
+                peer->identity.name, peer->identity.peer_address, peer->listed_address,
+                peer->identity.name, peer->identity.peer_address);
         }
+        resume_held_links(core);
     }
 }
 
@@ -179,8 +208,6 @@ void core_peer_writable(struct core *core, uint64_t node_id)
 }
 
 /* ---- incoming ------------------------------------------------------------------------------------------- */
-
-static void close_link(struct core *core, struct core_link *link);
 
 /* Strangers may not keep the members out: the oldest of them makes room. */
 static void evict_non_member(struct core *core)
@@ -355,10 +382,13 @@ static COLD enum err greet_link(struct core *core, struct core_link *link, uint6
         link->link.out.size = 0;
         return err;
     }
-    link->welcomed = core->identity->start_id;
-    core->peering->link_logged[peers_find(core->peers, link->link.from) - core->peers->list].text =
-        0;
+    struct peer *peer = peers_find(core->peers, link->link.from);
+    if (link->welcomed == 0) link->welcomed = core->identity->start_id;
+    link->process = peer_process(&peer->identity);
+    addresses_correct(peer);
+    core->peering->link_logged[peer - core->peers->list].text = 0;
     supersede(core, link);
+    core->more = true; /* A tick may have admitted it, with frames that need an iteration. */
     return OK;
 }
 
@@ -401,6 +431,23 @@ static COLD void refuse_removed(struct core *core, struct link *link,
     handshake_refuse(core->peers, frame->from, text, HANDSHAKE_REMOVED, &link->out);
 }
 
+/* Every HELLO passes here before link_next() can accept it. False: the link is held, or was closed. */
+static COLD bool may_shake_hands(struct core *core, struct core_link *link)
+{
+    char message[256];
+    uint64_t claimed = 0;
+    peering_prepare_handshake(core);
+    const enum claim_verdict verdict = claim_judge(core, link, &claimed, message);
+    link->hold.is_held = verdict == CLAIM_HOLD;
+    if (verdict == CLAIM_PROCEED) return true;
+    send_answer(core, link);
+    if (verdict == CLAIM_HOLD) return false;
+    core->stats.links_refused++;
+    say_closed(core, 0, claimed, message);
+    close_link(core, link);
+    return false;
+}
+
 void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data, uint64_t size)
 {
     char message[256]; /* link_next() begins it. */
@@ -417,7 +464,7 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     for (;;) {
         const bool is_handshake = inner->from == 0;
         const uint64_t before = is_handshake ? peering_known(core) : 0;
-        if (is_handshake) peering_prepare_handshake(core);
+        if (is_handshake && !may_shake_hands(core, link)) return;
         err = link_next(core->peers, inner, core->now_ms, &frame, message);
         if (is_handshake && inner->from != 0) {
             const enum err saved = greet_link(core, link, before);
@@ -445,6 +492,18 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     close_link(core, link);
 }
 
+static void resume_held_links(struct core *core)
+{
+    struct core_link *held[LINKS_MAX];
+    uint32_t count = 0;
+    /* Admitting a link closes other links, but never one that is still held. */
+    LIST_EACH(struct core_link, link, &core->peering->links, all) {
+        if (link->hold.is_held) held[count++] = link;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        core_link_bytes(core, &held[i]->link, (const uint8_t *)"", 0);
+}
+
 /* Closes the link of a removed member, which may be idle. On reconnect, that node is notified of its removal. */
 static void part_with(struct core *core, struct core_link *link)
 {
@@ -457,11 +516,13 @@ static void part_with(struct core *core, struct core_link *link)
 void core_tick_links(struct core *core)
 {
     pubsub_tick(core);
+    resume_held_links(core);
+    rejoin_tick(core);
     for (struct list *at = core->peering->links.next, *next; at != &core->peering->links;
          at = next) {
         next = at->next;
         struct core_link *link = LIST_ITEM(at, struct core_link, all);
-        if (link->link.from == 0 &&
+        if (link->link.from == 0 && !link->hold.is_held &&
             core->now_ms - link->opened_ms >= core->config->handshake_timeout_ms) {
             core->stats.links_refused++;
             close_link(core, link);

@@ -20,6 +20,7 @@
 #include "node/engine/shard.h"
 #include "node/replication/repair/integrity.h"
 #include "raft/lease.h"
+#include "raft/handshake.h"
 #include "raft/link.h"
 #include "raft/replica_inner.h"
 #include "storage/manifest.h"
@@ -531,12 +532,38 @@ static void step(struct target *target, struct reader *reader)
     }
 }
 
+/* @body as each frame of the handshake. */
+static void handshake(struct slice body)
+{
+    const struct peer_identity self = identity_of(1);
+    for (uint8_t type = WIRE_HELLO; type <= WIRE_REFUSE && body.size <= 8u * KIB; type++) {
+        struct peers peers;
+        struct handshake_hello hello;
+        struct buf bytes = {0};
+        char message[256];
+        peers_init(&peers, &self, CLUSTER, 0);
+        CHECK(peers_add(&peers, 2, "node2", "host2:1") == OK);
+        wire_encode(&bytes,
+                    &(struct wire_frame){
+                        .type = type, .cluster_id = CLUSTER, .from = 2, .to = 1, .body = body});
+        if (handshake_inspect(&peers, buf_slice(&bytes), NULL, &hello) != NULL)
+            CHECK(type == WIRE_HELLO);
+        CHECK(!peers.list[0].is_known);
+        if (peer_feed(&peers, &peers.list[0], buf_slice(&bytes), message) == OK)
+            CHECK(type == WIRE_WELCOME);
+        if (peers.list[0].offer_received.term != 0) CHECK(peers.self_refused);
+        buf_close(&bytes);
+        peers_close(&peers);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct target target;
     struct reader reader = reader_of(slice_of(data, size));
     const struct peer_identity self = identity_of(1);
     CHECK(replica_self_test() == OK);
+    handshake(slice_of(data, size));
     memset(&target, 0, sizeof target);
     target.now = 1000;
     target.shard.integrity = &target.integrity;

@@ -32,10 +32,10 @@ TEST(listed, same_names_fit_whatever_their_order_and_addresses)
     const struct config later = config_of("node2=db2:7000,node1=db1:7379");
     const struct identity identity = identity_of(&first);
     EXPECT_EQ(listed_check(&later, &identity, message), OK);
-    EXPECT_TRUE(strcmp(listed_address(&later, &identity.members[1]), "db2:7000") == 0);
+    EXPECT_TRUE(strcmp(listed_find(&later, "node2"), "db2:7000") == 0);
     const struct config none = {0};
     EXPECT_EQ(listed_check(&none, &identity, message), OK);
-    EXPECT_TRUE(strcmp(listed_address(&none, &identity.members[1]), "10.0.0.2:7379") == 0);
+    EXPECT_TRUE(listed_find(&none, "node2") == NULL);
 }
 
 TEST(listed, other_names_are_refused_with_both_lists)

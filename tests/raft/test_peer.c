@@ -389,6 +389,42 @@ TEST(peer, a_refusal_is_remembered_with_its_reason)
     pair_close(&pair);
 }
 
+/* @b has accepted a copy of @a, and then finds @a itself when it dials. */
+static void displaced(struct peers *a, struct peers *b)
+{
+    struct link link;
+    enum err back = OK;
+    cloned_disk(a, b);
+    b->self_promise.term = 7;
+    b->list[0].may_displace = true;
+    link_init(&link);
+    EXPECT_EQ(dial(b, a, &link, &back), ERR_MORE);
+    EXPECT_EQ(back, ERR_FOREIGN);
+    link_close(&link);
+}
+
+TEST(peer, an_offer_needs_a_quarantine_a_higher_term_and_the_same_lineage)
+{
+    for (uint32_t flaw = 0; flaw <= 5; flaw++) {
+        struct pair pair;
+        pair_open(&pair);
+        pair.b.list[0].is_detour = flaw == 1;
+        displaced(&pair.a, &pair.b);
+        expect_dial(&pair, ERR_FOREIGN, ERR_FOREIGN);
+        EXPECT_EQ(pair.peer->offer_received.term, flaw == 1 ? 0 : 7);
+
+        pair_reconnect(&pair);
+        pair.a.self.incarnation++;
+        pair.a.self_past_count = 1;
+        pair.a.self_past[0] = flaw == 2 ? 49 : 51;
+        pair.a.self_quarantined = flaw != 3;
+        pair.a.self_promise.term = flaw == 4 ? 7 : 8;
+        pair.a.self.directory_id += flaw == 5;
+        expect_dial(&pair, flaw == 0 ? ERR_MORE : ERR_FOREIGN, flaw == 0 ? OK : ERR_FOREIGN);
+        pair_close(&pair);
+    }
+}
+
 TEST(peer, handshake_refuses_whoever_does_not_belong)
 {
     expect_refusal(wiped_disk_after_restart, "data directory is not the one");

@@ -2,8 +2,10 @@
  * started, and whoever else has not met it. */
 #include "tests/sim/scenario.h"
 
+#include "node/server/util/context.h"
 #include "raft/replica.h"
 #include "storage/store.h"
+#include "tests/sim/sim_copy.h"
 
 static uint32_t patient;
 
@@ -228,4 +230,121 @@ TEST(copy, a_start_that_nobody_met_is_the_same_one_again)
         scenario_set(sim, NOBODY, "k", seed);
         scenario_end(sim);
     }
+}
+
+/* ---- F48: copies at other addresses ---------------------------------------------------------------------- */
+
+static struct peer *patient_at(struct sim *sim, uint32_t node)
+{
+    return peers_find(sim->nodes[node].core->peers, sim->nodes[patient].core->peers->self.node_id);
+}
+
+static void move_patient(struct sim *sim, uint16_t port)
+{
+    struct sim_node *node = &sim->nodes[patient];
+    node->machine.port = port;
+    node->config.peer_advertised = true;
+    sim_machine_address(node, node->config.advertise_peer, sizeof node->config.advertise_peer);
+}
+
+static bool is_quarantined(struct sim *sim)
+{
+    return core_quarantined(sim->nodes[patient].core);
+}
+
+static bool votes(struct sim *sim)
+{
+    return serves(sim) && !is_refused(sim) && !is_quarantined(sim);
+}
+
+TEST(copy, f48_a_copy_is_refused_even_if_it_reaches_a_restarted_peer_first)
+{
+    for (uint64_t seed = 51; seed <= 54; seed++) {
+        struct sim *sim = begin(seed, 1);
+        struct sim_node *other = &sim->nodes[(patient + 1) % 3];
+        sim_run_for(sim, 1000);
+        const uint32_t link_count = patient_at(sim, other->id)->link_count;
+        if (seed % 2 == 0) {
+            sim_crash(sim, other->id, false);
+            EXPECT_TRUE(sim_start(sim, other->id));
+        }
+        EXPECT_TRUE(sim_copy_greet(&sim->nodes[patient], other, "copy:1") != NULL);
+        sim_run_for(sim, 4000);
+        EXPECT_TRUE(sim_copy_greet(&sim->nodes[patient], other, "copy:1") == NULL);
+        if (seed % 2 == 1) EXPECT_EQ(patient_at(sim, other->id)->link_count, link_count);
+
+        sim_crash(sim, (patient + 2) % 3, false);
+        scenario_set(sim, (patient + 2) % 3, "k", seed);
+        EXPECT_TRUE(sim_start(sim, (patient + 2) % 3));
+        scenario_end(sim);
+    }
+}
+
+/* The copy starts several times while the original is down, and only it and the leader have the last write. */
+TEST(copy, f48_a_displaced_original_votes_again_only_with_what_its_copy_acknowledged)
+{
+    for (uint64_t seed = 61; seed <= 68; seed++) {
+        struct sim *sim = begin(seed, 5);
+        struct sim_image own = {0};
+        const uint32_t other = (patient + 1) % 3;
+        const uint32_t leader = (patient + 2) % 3;
+        sim_run_for(sim, 1000);
+        crash_patient(sim);
+        sim_disk_take_image(&sim->nodes[patient].disk, &own);
+        move_patient(sim, 2);
+        start_and_serve(sim);
+        for (uint64_t i = 0; i < seed % 3 * 10; i++) {
+            crash_patient(sim);
+            start_and_serve(sim);
+        }
+        sim_crash(sim, other, false);
+        scenario_set(sim, other, "k", seed);
+        const uint64_t term = store_term(core_store(sim->nodes[patient].core));
+        const uint64_t incarnation = sim->nodes[patient].core->peers->self.incarnation;
+        crash_patient(sim);
+        sim_crash(sim, leader, false);
+
+        put_back(sim, &own, true);
+        move_patient(sim, 1);
+        start_patient(sim);
+        EXPECT_TRUE(sim_start(sim, other));
+        EXPECT_FALSE(sim_wait_leader(sim, 5000));
+        EXPECT_FALSE(is_quarantined(sim));
+
+        EXPECT_TRUE(sim_start(sim, leader));
+        EXPECT_TRUE(sim_run_until_true(sim, 5000, is_quarantined));
+        EXPECT_TRUE(sim->nodes[patient].core->peers->self.incarnation > incarnation);
+        EXPECT_TRUE(store_term(core_store(sim->nodes[patient].core)) > term);
+        if (seed % 2 == 0) {
+            const uint32_t victim = seed % 4 == 0 ? patient : other;
+            sim_crash(sim, victim, true);
+            EXPECT_TRUE(sim_start(sim, victim));
+        }
+        EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
+        sim->nodes[patient].is_outdated = false;
+        sim_crash(sim, leader, false);
+        EXPECT_EQ(scenario_get(sim, leader, "k"), seed);
+        EXPECT_TRUE(sim_start(sim, leader));
+        sim_image_close(&own);
+        scenario_end(sim);
+    }
+}
+
+TEST(copy, f48_only_a_minority_is_accepted_at_unlisted_addresses)
+{
+    struct sim *sim = begin(71, 1);
+    const uint32_t leader = sim_leader(sim);
+    sim_run_for(sim, 1000);
+    for (uint32_t i = 1; i <= 2; i++) {
+        patient = (leader + i) % 3;
+        crash_patient(sim);
+        move_patient(sim, 2);
+        start_patient(sim);
+        sim_run_for(sim, 5000);
+        EXPECT_EQ(patient_at(sim, leader)->is_connected, i == 1);
+    }
+    crash_patient(sim);
+    move_patient(sim, 1);
+    start_and_serve(sim);
+    scenario_end(sim);
 }

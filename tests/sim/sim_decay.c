@@ -271,6 +271,8 @@ static bool all_know(struct sim *sim, const struct sim_node *node)
         const struct peers *peers = other->core->peers;
         for (uint32_t k = 0; k < peers->count; k++) {
             const struct peer_identity *known = &peers->list[k].identity;
+            /* The other disk would rejoin, and so outdate the one that is to return. */
+            if (known->node_id == id && peers->list[k].is_unlisted) return false;
             if (known->node_id == id && known->start_id != node->core->identity->start_id) {
                 return false;
             }

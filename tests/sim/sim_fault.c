@@ -6,9 +6,10 @@
 #include "raft/replica.h"
 #include "storage/segment.h"
 #include "tests/sim/sim.h"
+#include "tests/sim/sim_copy.h"
 #include "tests/sim/sim_decay.h"
 
-#define FAULT_COUNT 28u
+#define FAULT_COUNT 29u
 #define DECAY_COUNT 6u /* the last ones of them */
 
 #define LEADER_LATENCY (8u * SIM_MS)
@@ -417,6 +418,7 @@ static const struct fault faults[] = {
     {"fill disk", fill_disk, 4},
     {"shift clock", shift_clock, 4},
     {"fall silent", fall_silent, 3},
+    {"boot a copy", sim_copy_boot, 3},
     {"rot one", rot_one, 5},
     {"rot for good", sim_decay_rot, 5},
     {"rot in the log", sim_decay_rot_log, 4},

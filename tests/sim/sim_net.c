@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/replication/membership/addresses.h"
 #include "node/server/session/preparse.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
@@ -280,6 +281,7 @@ uint64_t sim_net_reply(struct sim_node *node, struct sim_conn *conn, struct slic
 static uint64_t do_conn_send(void *context, void *connection, const uint8_t *data, uint64_t size)
 {
     struct sim_conn *conn = connection;
+    if (conn == NULL) return size; /* See sim_copy_greet(). */
     CHECK(!conn->is_lent);
     return sim_net_reply(context, conn, slice_of(data, size));
 }
@@ -302,7 +304,7 @@ static void do_conn_close(void *context, void *connection)
 {
     const struct sim_node *node = context;
     struct sim_conn *conn = connection;
-    if (node->is_dying) return;
+    if (node->is_dying || conn == NULL) return;
     conn->handle = NULL;
     sim_net_end(node->sim, conn, 1);
 }
@@ -566,6 +568,9 @@ void sim_net_dial(struct sim *sim, uint32_t from, uint32_t to)
     net->dialled[from][to] = conn;
     conn->peer_id = peer_id;
     (void)snprintf(conn->address, sizeof conn->address, "%s", address);
+    char reached[32];
+    sim_machine_address(&sim->nodes[to], reached, sizeof reached);
+    addresses_dialed(dialler->core, peer_id, reached);
     core_peer_up(dialler->core, peer_id);
     sim_wake(sim, from);
 }

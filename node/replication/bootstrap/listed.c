@@ -2,6 +2,9 @@
 
 #include <stdio.h>
 
+#include "node/replication/bootstrap/roster.h"
+#include "raft/guard.h"
+
 #define NAMES_SIZE 121u /* buffer for a list of names in a message; longer lists are truncated */
 
 static const struct config_member *find(const struct config *config, const char *name)
@@ -25,6 +28,35 @@ static void append_name(char *names, const char *name)
 {
     const size_t size = strlen(names);
     (void)snprintf(names + size, NAMES_SIZE - size, "%s%s", size > 0 ? ", " : "", name);
+}
+
+static bool is_initial(const struct identity *identity, const char *name)
+{
+    for (uint32_t i = 0; i < identity->member_count; i++) {
+        if (strcmp(identity->members[i].name, name) == 0) return true;
+    }
+    return false;
+}
+
+bool listed_names_members(const struct config *config, const struct identity *identity,
+                          const struct roster *roster)
+{
+    struct guard_configuration newest;
+    struct guard_configuration committed;
+    uint32_t count = 0;
+    if (!roster->is_kept) return false;
+    for (uint32_t i = 0; i < config->member_count; i++)
+        count += is_initial(identity, config->members[i].name);
+
+    roster_members(roster, &newest, &committed);
+    for (uint32_t i = 0; i < newest.count; i++) {
+        const struct roster_node *node = roster_find(roster, newest.members[i].id);
+        if (newest.members[i].id == identity->node_id) continue;
+        /* A member that this node has never met may have any name. */
+        count += node == NULL || node->name[0] == 0 ||
+                 (find(config, node->name) != NULL && !is_initial(identity, node->name));
+    }
+    return count >= config->member_count;
 }
 
 bool listed_names_former_peers(const struct config *config, const struct identity *identity)
@@ -57,15 +89,21 @@ enum err listed_check(const struct config *config, const struct identity *identi
         given, known);
 }
 
-const char *listed_address(const struct config *config, const struct identity_member *member)
+const char *listed_find(const struct config *config, const char *name)
 {
-    const struct config_member *given = find(config, member->name);
-    return given != NULL ? given->address : member->address;
+    const struct config_member *given = find(config, name);
+    return given != NULL ? given->address : NULL;
 }
 
 static bool is_ip_literal(const char *host)
 {
     return strchr(host, ':') != NULL || host[strspn(host, "0123456789.")] == 0;
+}
+
+bool listed_is_numeric(const char *address)
+{
+    struct config_address parsed;
+    return config_parse_address(address, &parsed) && is_ip_literal(parsed.host);
 }
 
 /* "0.0.0.0" and "::" are wildcard addresses. */

@@ -6,6 +6,7 @@
 #include "node/engine/shard.h"
 #include "node/replication/bootstrap/listed.h"
 #include "node/replication/bootstrap/roster.h"
+#include "node/replication/membership/addresses.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/replication/outage.h"
 #include "node/replication/peering.h"
@@ -41,6 +42,7 @@ static void remove_peer(struct core *core, struct peer *peer)
     core->outage->members[slot] = (struct outage_member){0};
     core->peering->link_logged[slot] = (struct peering_logged){0};
     core->peering->dial_logged[slot] = (struct peering_logged){0};
+    core->peering->claims[slot] = (struct claims){0};
     core->proxies->load[slot] = 0;
     core->proxies->size[slot] = 0;
     core->proxies->unread[slot] = 0;
@@ -62,22 +64,6 @@ static struct identity_member member_of(const struct core *core, const struct gu
     return member;
 }
 
-/* While the log has a member's initial address, the option cluster may have a newer one. */
-static const char *address_of(struct core *core, const struct identity_member *member)
-{
-    const struct identity_member *first = core->identity->members;
-    const struct identity_member *end = first + core->identity->member_count;
-    while (first < end && first->id != member->id) first++;
-    if (first == end || strcmp(first->address, member->address) != 0) return member->address;
-    const char *address = listed_address(core->config, member);
-    if (!core->started && strcmp(address, member->address) != 0) {
-        logger_write(core, CONFIG_INFO, "member_moved",
-                     "%s is at %s now, according to option cluster; it was at %s", member->name,
-                     address, member->address);
-    }
-    return address;
-}
-
 /* Returns the id of the data directory that the node joined with, or 0 if unknown. No other directory is accepted
  * under that node id. */
 static uint64_t directory_of(const struct core *core, uint64_t node_id)
@@ -92,15 +78,16 @@ static uint64_t directory_of(const struct core *core, uint64_t node_id)
 static void add_member(struct core *core, const struct guard_member *from)
 {
     const struct identity_member member = member_of(core, from);
-    const char *address = address_of(core, &member);
-    struct peer *peer = peers_find(core->peers, from->id);
-    if (peer != NULL) {
-        (void)snprintf(peer->listed_address, sizeof peer->listed_address, "%s", address);
-        return;
-    }
+    const bool is_new = peers_find(core->peers, from->id) == NULL;
     /* FULL: this node was itself removed, and there is one more peer than it has slots for. */
-    if (peers_add(core->peers, from->id, member.name, address) != OK) return;
-    peers_find(core->peers, from->id)->identity.directory_id = directory_of(core, from->id);
+    if (is_new && peers_add(core->peers, from->id, member.name, member.address) != OK) return;
+    struct peer *peer = peers_find(core->peers, from->id);
+    const char *address = addresses_choose(core, &member, &peer->overridden);
+    (void)snprintf(peer->listed_address, sizeof peer->listed_address, "%s", address);
+    if (!is_new) return;
+
+    memcpy(peer->identity.peer_address, peer->listed_address, sizeof peer->listed_address);
+    peer->identity.directory_id = directory_of(core, from->id);
     if (!core->started) return;
     logger_write(core, CONFIG_INFO, "member_added", "%s at %s is a member now",
                  member.name[0] != 0 ? member.name : "a node", address);
@@ -112,7 +99,9 @@ static void advertise_self(struct core *core, const struct guard_member *from)
     char *address = core->peers->self.peer_address;
     const uint64_t size = sizeof core->peers->self.peer_address;
     const struct identity_member self = member_of(core, from);
-    const char *listed = address_of(core, &self);
+    const char *listed = addresses_choose(core, &self, &core->peering->overridden);
+    (void)snprintf(core->peering->listed_address, sizeof core->peering->listed_address, "%s",
+                   listed);
     if (core->started && strcmp(listed, address) == 0) return;
     if (peers_others(core->peers) == 0 || !listed_elsewhere(core->config, listed)) {
         (void)snprintf(address, size, "%s", listed);
@@ -121,8 +110,8 @@ static void advertise_self(struct core *core, const struct guard_member *from)
     listed_own_address(core->config, listed, address, size);
     logger_write(
         core, CONFIG_WARN, "own_address_differs",
-        "peer: the other nodes know this one at %s, and its listener is at %s: run `kvctl member "
-        "address %s %s`, or correct peer here",
+        "peer: the other nodes know this one at %s, and its listener is at %s: if it has moved, "
+        "run `kvctl member address %s %s`; if it is a copy, stop it; otherwise correct peer here",
         listed, address, core->identity->name, address);
 }
 

@@ -107,7 +107,11 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
 
 COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
 {
-    if (loss_quarantined(shard)) return;
+    if (!loss_quarantined(shard)) loss_start_over(shard, fault, now_ms);
+}
+
+COLD void loss_start_over(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
+{
     if (peers_other_voters(shard->peers) == 0) {
         fatal(EXIT_BAD_DATA, "%s: %s; there is no other member to resync from", fault->file,
               fault->what);
@@ -188,7 +192,7 @@ static void advance_own(struct shard *shard, uint64_t now_ms)
     }
     if (!loss_quarantined(shard) || replica_installing(shard->replica)) return;
     const uint64_t known = store_present(shard->store, shard->peers->self.node_id);
-    if (known >= loss->quarantine.incarnation) lift(shard);
+    if (known >= loss->quarantine.incarnation && !shard->core->peering->is_rejoining) lift(shard);
 }
 
 /* ---- a loss that a running node finds ---------------------------------------------------------------- */
@@ -201,7 +205,7 @@ static bool is_dispensable(const struct shard *shard)
     if (leader == 0 || leader == shard->peers->self.node_id) return false;
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];
-        if (!peer->is_connected || peer->quarantined) continue;
+        if (!peer_is_sound(peer)) continue;
         if (peer->identity.node_id == peers_pair(shard->peers)) return true;
         sound |= 1u << i;
     }

@@ -46,6 +46,8 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
 /* This node's state, as it runs, turned out to be wrong: a quarantine begins, under a new incarnation, so that nobody
  * counts on anything that was acknowledged before. The shard is opened again in the next turn. */
 void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms);
+/* Like loss_enter(), but also restarts a quarantine that is under way. */
+void loss_start_over(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms);
 /* Once a turn, when the replica had its own. */
 void loss_turn(struct shard *shard, uint64_t now_ms);
 uint64_t loss_deadline(const struct shard *shard);

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/replication/membership/addresses.h"
 #include "node/replication/peering.h"
 #include "node/server/config/config.h"
 #include "node/server/core.h"
@@ -100,6 +101,7 @@ static void come_up(struct host_peer *peer)
     (void)uv_timer_stop(&peer->timer);
     peer->is_up = true;
     peer->up_ms = uv_now(peer->net->loop);
+    addresses_dialed(peer->net->core, peer->id, peer->dialled);
     if (tls != NULL) {
         core_peer_up_certified(peer->net->core, peer->id, tls->names);
     } else {

@@ -6,6 +6,7 @@
 #include "node/engine/cluster_version.h"
 #include "node/replication/membership/member_reconcile.h"
 #include "node/replication/membership/member_reconcile_view.h"
+#include "node/replication/membership/addresses.h"
 #include "node/sharding/control/control_inner.h"
 
 #define IDLE_MS 1000u
@@ -91,8 +92,7 @@ uint64_t control_members_turn(struct core *core)
         /* Replicas that moved need each other's new addresses before they can log them. */
         const struct shard_node *node = shard_map_node(map, entry->replicas[i]);
         struct peer *peer = peers_find(shard->peers, entry->members[i].id);
-        if (node != NULL && peer != NULL && !peer->is_connected)
-            memcpy(peer->listed_address, node->address, sizeof node->address);
+        if (node != NULL && peer != NULL) addresses_follow_map(peer, node->address);
     }
     if (shard_ready(shard) && entry->cluster_id == shard->peers->cluster_id)
         reconcile_all(core, map, entry);

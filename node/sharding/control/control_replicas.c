@@ -6,13 +6,15 @@
  * A replica that does not fit in the node (node/engine/memory/ceiling.h) is stopped, reported and retried.
  *
  *   setup   u8 enum setup_kind, u64 replica id; SETUP_FOUND: u64 cluster id, u64 storage id, sized address;
- *           SETUP_JOIN: sized admission */
+ *           SETUP_JOIN: sized admission; SETUP_OPEN: an empty text, then the sized name and address of each
+ *           moved node */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "node/engine/memory/ceiling.h"
 #include "node/replication/bootstrap/admission.h"
 #include "node/replication/bootstrap/sealed.h"
+#include "node/replication/peering.h"
 #include "node/resp/resp.h"
 #include "node/server/util/logger.h"
 #include "node/server/util/net.h"
@@ -40,6 +42,35 @@ static enum err create_founder(struct disk *disk, const struct config *config, u
     return identity_save(disk, &identity);
 }
 
+/* After this node has moved by the option `cluster`, the map is outdated until shard 0 has a leader. Replicas must not
+ * dial its addresses meanwhile: if this node is a copy, the originals are there. */
+static void put_moved_nodes(struct core *core, struct buf *setup)
+{
+    const struct shard_map *map = core->sharding->map;
+    const struct shard_node *self = shard_map_node(map, core->identity->node_id);
+    const char *own = core->peering->listed_address;
+    if (self == NULL || core->peering->overridden == 0 || strcmp(self->address, own) == 0) return;
+    for (const struct shard_node *node = map->nodes; node < map->nodes + map->node_count; node++) {
+        const struct peer *peer = peers_find(core->peers, node->id);
+        if (peer == NULL && node != self) continue;
+        const char *address = peer != NULL ? peer->listed_address : own;
+        if (strcmp(address, node->address) == 0) continue;
+        buf_sized(setup, slice_text(node->name));
+        buf_sized(setup, slice_text(address));
+    }
+}
+
+static void take_moved_nodes(struct reader *setup, struct config *config)
+{
+    (void)reader_sized(setup); /* The empty text. */
+    while (setup->at != setup->end) {
+        CHECK(config->member_count < sizeof config->members / sizeof config->members[0]);
+        struct config_member *member = &config->members[config->member_count++];
+        CHECK(sealed_text(setup, member->name, sizeof member->name));
+        CHECK(sealed_text(setup, member->address, sizeof member->address));
+    }
+}
+
 enum err control_prepare(struct core *core, struct disk *disk, struct slice setup, char *message)
 {
     struct config *config = core->config;
@@ -48,6 +79,7 @@ enum err control_prepare(struct core *core, struct disk *disk, struct slice setu
     const uint8_t kind = reader_u8(&reader);
     const uint64_t id = reader_u64(&reader);
     config->member_count = 0; /* The option `cluster` describes shard 0. */
+    if (kind == SETUP_OPEN) take_moved_nodes(&reader, config);
     const enum err err = identity_read(disk, &identity, message);
     if (err == OK && identity.node_id != id)
         return err_say(ERR_NOT_FOUND, message, "the directory belongs to a former replica");
@@ -82,6 +114,7 @@ static void start(struct core *core, uint8_t shard, enum setup_kind kind, uint64
         buf_u64(setup, core->identity->storage_id);
     }
     buf_sized(setup, text);
+    if (kind == SETUP_OPEN) put_moved_nodes(core, setup);
     local->id = id;
     core->net->ceiling->replicas[shard].is_voter = kind == SETUP_OPEN; /* Until it knows better. */
     if (kind != SETUP_OPEN)

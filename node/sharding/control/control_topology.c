@@ -6,6 +6,7 @@
 
 #include "node/monitoring/doctor_zones.h"
 #include "node/replication/membership/member_reconcile_view.h"
+#include "node/replication/peering.h"
 #include "node/server/util/logger.h"
 #include "node/sharding/control/control_inner.h"
 
@@ -43,7 +44,7 @@ void control_topology_nodes(struct core *core, const struct member_reconcile_vie
         const struct guard_member *member = &view->members.members[i];
         const struct peer *peer = peers_find(peers, member->id);
         const char *address = peer != NULL ? peer->listed_address : member->address;
-        if (member->id == peers->self.node_id) address = peers->self.peer_address;
+        if (member->id == peers->self.node_id) address = core->peering->listed_address;
         (void)put_node(map, member->id, view->member_check.nodes[i].name,
                        address); /* The next pass retries. */
     }

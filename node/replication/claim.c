@@ -1,0 +1,186 @@
+#include "node/replication/claim.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/replication/bootstrap/listed.h"
+#include "node/replication/peering.h"
+#include "node/replication/ping.h"
+#include "node/server/util/context.h"
+#include "raft/handshake.h"
+
+#define ANSWER_MS 2000u  /* After that, a connection without a PONG may be half-open. */
+#define ABSENT_MS 2000u  /* Longer than the host's pause between two dials. */
+#define SILENT_MS 10000u /* Applies instead while the member's own connection is still open. */
+#define PROBE_MS 3000u
+#define LOOK_MS_MAX 1000u /* A longer gap means that this node was paused, and did not dial. */
+#define HOLD_MS_MAX 30000u
+#define HOLD_SIZE_MAX (4u * MIB)
+
+static struct claims *claims_of(const struct core *core, const struct peer *peer)
+{
+    return &core->peering->claims[peer - core->peers->list];
+}
+
+static struct claim *record(struct core *core, const struct peer *peer, uint64_t process)
+{
+    struct claims *claims = claims_of(core, peer);
+    for (uint32_t i = 0; i < CLAIMS_MAX; i++) {
+        if (claims->list[i].process == process) return &claims->list[i];
+    }
+    struct claim *claim = &claims->list[claims->next++ % CLAIMS_MAX];
+    *claim = (struct claim){.process = process, .link_count = peer->link_count};
+    return claim;
+}
+
+void claim_welcomed(struct core *core, const struct peer *peer)
+{
+    struct claims *claims = claims_of(core, peer);
+    const uint64_t process = peer_process(&peer->identity);
+    for (struct claim *claim = claims->list; claim < claims->list + CLAIMS_MAX; claim++) {
+        if (claim->process == process) *claim = (struct claim){0};
+        claim->is_duplicate |= claim->process != 0 && claim->link_count != peer->link_count;
+    }
+}
+
+void claim_answered(struct core *core, const struct peer *peer, uint64_t number)
+{
+    struct claims *claims = claims_of(core, peer);
+    for (struct claim *claim = claims->list; claim < claims->list + CLAIMS_MAX; claim++)
+        claim->is_duplicate |= claim->process != 0 && claim->process == number;
+}
+
+/* The process at the listed address must resynchronize, so the other voters need a quorum of their own. */
+bool claim_may_displace(const struct core *core, const struct peer *peer)
+{
+    const struct peers *peers = core->peers;
+    if (!peer->is_unlisted || peers->self_quarantined || peers->self_refused) return false;
+    uint32_t count = peers->self_votes == PEER_VOTES_BOTH;
+    for (const struct peer *other = peers->list; other < peers->list + peers->count; other++)
+        count += other != peer && other->votes == PEER_VOTES_BOTH && peer_is_sound(other);
+    return 2 * count > peers_voters(peers) || peers_pair(peers) == peer->identity.node_id;
+}
+
+bool claim_is_probing(const struct core *core, const struct peer *peer)
+{
+    return peer->offer_made.term != 0 || core->now_ms < claims_of(core, peer)->probe_ms;
+}
+
+static bool announces_listed(const struct peer *peer, const struct peer_identity *identity)
+{
+    return strcmp(identity->peer_address, peer->listed_address) == 0;
+}
+
+static bool is_incumbent(const struct peer *peer, const struct peer_identity *claimant)
+{
+    const struct peer_identity *known = &peer->identity;
+    if (peer->offer_made.term != 0) return false;
+    if (peer->is_known) return peer_process(claimant) == peer_process(known);
+    /* The file `peers` has no addresses. */
+    return claimant->incarnation == known->incarnation && claimant->start_id == known->start_id &&
+           (peer->is_unlisted || announces_listed(peer, claimant));
+}
+
+/* A copy with a wildcard listener announces the listed address too, so only a dial shows who is there. */
+static void probe_listed(struct core *core, struct peer *peer, const struct handshake_hello *hello,
+                         struct claim *claim)
+{
+    if (claim->has_probed || !hello->can_rejoin || !announces_listed(peer, &hello->identity) ||
+        !peer->is_connected || !claim_may_displace(core, peer))
+        return;
+    claim->has_probed = true;
+    claims_of(core, peer)->probe_ms = core->now_ms + PROBE_MS;
+    peering_redial(core, peer->identity.node_id);
+}
+
+/* Returns why a claimant cannot be taken for the member at a new address, or NULL. */
+static const char *objection_to_move(const struct core *core, const struct core_link *link,
+                                     const struct peer *peer, const struct peer_identity *claimant)
+{
+    const struct peers *peers = core->peers;
+    if (ping_reports_outdated(buf_slice(&link->link.in))) return "it has been refused before";
+    if (peer->identity.incarnation == 0) return NULL;
+    /* The host dials the source of a connection only in place of a host name, which may be cached. */
+    if (announces_listed(peer, claimant))
+        return listed_is_numeric(peer->listed_address) ? "it announces no other address" : NULL;
+
+    /* If these are copies, the remaining voters must suffice to resynchronize the originals. */
+    uint32_t count = 1;
+    for (const struct peer *other = peers->list; other < peers->list + peers->count; other++) {
+        count += other != peer && other->votes != 0 && other->is_unlisted &&
+                 (!other->is_known || !announces_listed(other, &other->identity));
+    }
+    const bool is_minority = count == 1 || peer->votes == 0 || 2 * count < peers_voters(peers);
+    return is_minority ? NULL : "another member's new address is not listed yet";
+}
+
+static void advance(const struct core *core, struct claim_hold *hold, const struct peer *peer)
+{
+    uint64_t passed_ms = hold->is_held ? core->now_ms - hold->look_ms : 0;
+    if (passed_ms > LOOK_MS_MAX) passed_ms = 0;
+    const bool is_present = peer->is_connected || peer->received_count != hold->received_count;
+    hold->is_held = true;
+    hold->look_ms = core->now_ms;
+    hold->held_ms += passed_ms;
+    hold->absent_ms = is_present ? 0 : hold->absent_ms + passed_ms;
+    hold->received_count = peer->received_count;
+}
+
+static enum claim_verdict await_member(struct core *core, struct core_link *link, struct peer *peer,
+                                       const struct peer_identity *claimant, char *message)
+{
+    struct claim_hold *hold = &link->hold;
+    const bool is_linked = peering_linked(core, claimant->node_id);
+    advance(core, hold, peer);
+    if (peer->is_connected && (!is_linked || hold->held_ms >= ANSWER_MS))
+        peering_redial(core, claimant->node_id);
+    /* Two nodes that have both restarted would otherwise wait for each other's WELCOME. */
+    if (!peer->is_connected && !link->link.is_welcomed) {
+        link_welcome(core->peers, &link->link, claimant->node_id);
+        link->welcomed = core->peers->self.start_id;
+    }
+
+    const char *why = "another process may be there";
+    /* A paused process still accepts connections. */
+    if (!peer->is_dialed && hold->absent_ms >= (is_linked ? SILENT_MS : ABSENT_MS))
+        why = objection_to_move(core, link, peer, claimant);
+    if (why == NULL) return CLAIM_PROCEED;
+    if (hold->held_ms < HOLD_MS_MAX && link->link.in.size < HOLD_SIZE_MAX) return CLAIM_HOLD;
+    (void)snprintf(message, 256,
+                   "%.40s does not answer at %.70s, and %.50s; if it has moved, run `kvctl member "
+                   "address`",
+                   claimant->name, peer->listed_address, why);
+    return CLAIM_CLOSE;
+}
+
+enum claim_verdict claim_judge(struct core *core, struct core_link *link, uint64_t *claimed,
+                               char *message)
+{
+    struct handshake_hello hello;
+    CHECK(link->link.from == 0);
+    struct peer *peer = handshake_inspect(core->peers, buf_slice(&link->link.in),
+                                          link->link.certified, &hello);
+    if (peer == NULL || hello.has_offer || is_incumbent(peer, &hello.identity))
+        return CLAIM_PROCEED;
+    *claimed = hello.identity.node_id;
+
+    struct claim *claim = record(core, peer, peer_process(&hello.identity));
+    probe_listed(core, peer, &hello, claim);
+    if (claim->is_duplicate || peer->offer_made.term != 0) {
+        (void)snprintf(message, 256, "%s refuses %s (%016" PRIx64 "): " HANDSHAKE_DUPLICATE_TEXT,
+                       core->peers->self.name, hello.identity.name, *claimed);
+        handshake_refuse(core->peers, *claimed, message, HANDSHAKE_OUTDATED, &link->link.out);
+        return CLAIM_CLOSE;
+    }
+    if (!link->hold.has_pinged) link->hold.has_pinged = ping_send(core, peer, claim->process);
+    /* It must stop voting at once. Its next attempt learns whether the original runs. */
+    if (hello.is_outdated) return CLAIM_PROCEED;
+
+    const enum claim_verdict verdict = await_member(core, link, peer, &hello.identity, message);
+    if (verdict == CLAIM_PROCEED) {
+        CHECK(!peer->is_connected);
+        peer->is_unlisted = true;
+        *claim = (struct claim){0};
+    }
+    return verdict;
+}

@@ -1,0 +1,128 @@
+#include "node/replication/membership/addresses.h"
+
+#include <string.h>
+
+#include "node/engine/shard.h"
+#include "node/replication/bootstrap/listed.h"
+#include "node/replication/bootstrap/roster.h"
+#include "node/replication/peering.h"
+#include "node/server/util/context.h"
+#include "node/server/util/logger.h"
+#include "raft/guard.h"
+#include "storage/base/hash.h"
+
+static uint64_t hash_of(const char *address)
+{
+    return hash64(address, strlen(address)) | 1;
+}
+
+/* Returns "" for a node that is being removed. */
+static const char *logged_address(const struct core *core, uint64_t node_id)
+{
+    struct guard_configuration newest;
+    struct guard_configuration committed;
+    roster_members(core->roster, &newest, &committed);
+    const struct guard_member *member = guard_find(&newest, node_id);
+    return member != NULL ? member->address : "";
+}
+
+static bool is_initial(const struct identity *identity, const struct identity_member *member)
+{
+    for (uint32_t i = 0; i < identity->member_count; i++) {
+        if (identity->members[i].id == member->id)
+            return strcmp(identity->members[i].address, member->address) == 0;
+    }
+    return false;
+}
+
+/* True if the option has another address for this node than the log, and the listener may be there. */
+static bool may_have_moved(const struct core *core)
+{
+    const char *given = listed_find(core->config, core->identity->name);
+    return given != NULL && !listed_elsewhere(core->config, given) &&
+           strcmp(given, logged_address(core, core->identity->node_id)) != 0;
+}
+
+static bool has_moved(const struct core *core)
+{
+    const struct config *config = core->config;
+    if (!may_have_moved(core)) return false;
+    if (config->peer_advertised)
+        return strcmp(config->advertise_peer, listed_find(config, core->identity->name)) == 0;
+    return listed_elsewhere(config, logged_address(core, core->identity->node_id));
+}
+
+static void log_move(struct core *core, const char *name, const char *given, const char *logged)
+{
+    logger_write(core, CONFIG_INFO, "member_moved",
+                 "%s is at %s now, according to option cluster; it was at %s", name, given, logged);
+}
+
+const char *addresses_choose(struct core *core, const struct identity_member *member,
+                             uint64_t *overridden)
+{
+    const bool is_self = member->id == core->identity->node_id;
+    const char *name = is_self ? core->identity->name : member->name;
+    const char *given = listed_find(core->config, name);
+    if (given == NULL || strcmp(given, member->address) == 0) return member->address;
+
+    const uint64_t logged = hash_of(member->address);
+    const bool is_first = core->shard->id == 0 && is_initial(core->identity, member);
+    if (!core->started && *overridden != logged &&
+        (is_first || core->shard->id != 0 || has_moved(core))) {
+        *overridden = logged;
+        log_move(core, name, given, member->address);
+    }
+    return is_first || *overridden == logged ? given : member->address;
+}
+
+const char *addresses_alternative(const struct core *core, const struct peer *peer)
+{
+    const char *announced = peer->is_known ? peer->identity.peer_address : NULL;
+    const char *given = listed_find(core->config, peer->identity.name);
+    if (announced != NULL && strcmp(announced, peer->listed_address) != 0) return announced;
+    if (given != NULL && !peer->was_at_listed && strcmp(given, peer->listed_address) != 0)
+        return given;
+    return announced;
+}
+
+void addresses_dialed(struct core *core, uint64_t node_id, const char *address)
+{
+    struct peer *peer = peers_find(core->peers, node_id);
+    if (peer == NULL) return;
+    peer->dialed = hash_of(address);
+    peer->is_detour = strcmp(address, peer->listed_address) != 0;
+}
+
+bool addresses_welcomed(struct core *core, struct peer *peer)
+{
+    const char *given = listed_find(core->config, peer->identity.name);
+    const char *logged = logged_address(core, peer->identity.node_id);
+    peer->was_at_listed |= !peer->is_detour;
+    if (!peer->is_detour || given == NULL) return false;
+    if (peer->dialed == peer->overridden) {
+        peer->overridden = 0;
+        return true;
+    }
+    if (peer->was_at_listed || peer->dialed != hash_of(given)) return false;
+
+    peer->overridden = hash_of(logged);
+    log_move(core, peer->identity.name, given, logged);
+    /* The option has proved to be newer than the log. */
+    if (may_have_moved(core))
+        core->peering->overridden = hash_of(logged_address(core, core->identity->node_id));
+    return true;
+}
+
+void addresses_correct(struct peer *peer)
+{
+    const bool is_at_listed = peer->is_connected && peer->dialed == hash_of(peer->listed_address);
+    if (is_at_listed && hash_of(peer->identity.peer_address) == peer->overridden)
+        memcpy(peer->identity.peer_address, peer->listed_address, sizeof peer->listed_address);
+}
+
+void addresses_follow_map(struct peer *peer, const char *address)
+{
+    if (peer->is_connected || hash_of(address) == peer->overridden) return;
+    memcpy(peer->listed_address, address, strlen(address) + 1);
+}
