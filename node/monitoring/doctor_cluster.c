@@ -348,7 +348,8 @@ static void check_addresses(struct core *core)
         if (!peer->is_connected || strcmp(address, peer->listed_address) == 0) continue;
         (void)snprintf(advice, sizeof advice,
                        "If the new address is permanent, run `kvctl member address %s %.200s`. "
-                       "Update --cluster wherever it lists the old address.",
+                       "Update --cluster wherever it lists the old address. If that process is a "
+                       "copy of the member, stop it instead.",
                        name, address);
         doctor_observe(
             core, DOCTOR_ADDRESS, FINDING_WARNING, name, 0, advice,

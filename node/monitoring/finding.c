@@ -120,6 +120,26 @@ const char *finding_refusal_advice(const char *name, const char *refusal,
             "If `kvctl member list` shows %s, keep it as it is: the members that refuse it have "
             "lost their data or lag behind. Otherwise it was removed from the cluster: stop it.",
             name);
+    } else if (strstr(refusal, "so it must resync") != NULL) {
+        (void)snprintf(text, FINDING_TEXT_SIZE,
+                       "Stop the copy, and keep %s and all other members running: it then regains "
+                       "its vote (docs/operating/copies.md).",
+                       name);
+    } else if (strstr(refusal, "running as this member") != NULL ||
+               strstr(refusal, "a duplicate") != NULL) {
+        (void)snprintf(
+            text, FINDING_TEXT_SIZE,
+            "Stop every %s that is not at the address in `kvctl member list`. The one at "
+            "that address keeps its vote, or regains it once all members run and accept "
+            "it (docs/operating/copies.md).",
+            name);
+    } else if (strstr(refusal, "older copy") != NULL) {
+        (void)snprintf(
+            text, FINDING_TEXT_SIZE,
+            "If a copy of this member was booted, stop the copy (docs/operating/copies.md). "
+            "Otherwise start the node with the data directory that it last used. If that "
+            "is lost or stays refused: `kvctl member replace %s`.",
+            name);
     } else if (strstr(refusal, "too old") != NULL) {
         (void)snprintf(text, FINDING_TEXT_SIZE,
                        "Start %s with the version that the other members run.", name);

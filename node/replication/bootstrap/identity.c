@@ -324,6 +324,7 @@ enum err identity_load_peers(struct disk *disk, struct peers *peers, char *messa
     for (uint32_t i = 0; err == OK; i++) {
         err = identity_decode_peer(buf_slice(&bytes), i, &row);
         struct peer *peer = err == OK ? peers_find(peers, row.node_id) : NULL;
+        if (peer != NULL && row.directory_id == 0) peer->is_unlisted = row.start_id != 0;
         if (peer == NULL || row.directory_id == 0) continue;
         peer->identity.directory_id = row.directory_id;
         peer->identity.incarnation = row.incarnation;
@@ -343,6 +344,12 @@ enum err identity_save_peers(struct disk *disk, const struct peers *peers)
         if (!peer_exists(&peers->list[i])) continue;
         buf_u64(&bytes, peers->list[i].identity.node_id);
         buf_u64(&bytes, peers->list[i].identity.directory_id);
+        buf_u64(&bytes, peers->list[i].identity.incarnation);
+        buf_u64(&bytes, peers->list[i].identity.start_id);
+        if (!peers->list[i].is_unlisted) continue;
+        /* A second row without a directory id marks the start as unlisted. Release 0.5 skips it. */
+        buf_u64(&bytes, peers->list[i].identity.node_id);
+        buf_u64(&bytes, 0);
         buf_u64(&bytes, peers->list[i].identity.incarnation);
         buf_u64(&bytes, peers->list[i].identity.start_id);
     }
