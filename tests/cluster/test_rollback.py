@@ -74,6 +74,9 @@ class Case(unittest.TestCase):
         for words in ["status"], ["upgrade", "status"]:
             self.assertLessEqual(expected.items(), self.kvctl(*words).items())
 
+    def expect_finding(self, code, is_open):
+        wait_until(f"doctor updates {code}", lambda: (code in self.cluster.kvctl("-o", "json", "doctor").stdout) == is_open, 30)
+
     def expect_no_way_back(self, node):
         self.assertEqual(2, start_other(node, self.old).wait_exit())
         self.assertIn("newer", node.log_tail(1))
@@ -95,7 +98,6 @@ class Rollback(Case, MirrorTest):
         self.assertEqual([" ".join(NEW_FEATURE)], every_command.send_all(nodes[0]))
         self.expect_version(PREVIOUS_VERSION)
         self.assertIn("rollback to 0.5 possible", self.cluster.kvctl("status").stdout)
-        self.assertIn("upgrade_not_finalized", self.cluster.kvctl("-o", "json", "doctor").stdout)
         nodes[0].call("SET", "last", 1, timeout=60)
         wait_until("the standby is current", lambda: standby.nodes[0].call("GET", "last"), 120)
         self.old_kvctl("backup", "save", archive.directory / "backup")
@@ -166,6 +168,7 @@ class Finalize(Case):
             expect_refusal("add --yes")
             self.expect_version(PREVIOUS_VERSION)
 
+            self.expect_finding("upgrade_not_finalized", True)
             self.finalize()
             with self.cluster.route(1) as shard:
                 status = shard.call("KV.STATUS")
@@ -173,6 +176,7 @@ class Finalize(Case):
             self.assertEqual("OK", last.call(*NEW_FEATURE, timeout=60))
             self.assertFalse(self.kvctl("upgrade", "finalize")["changed"])
             self.expect_version(VERSION)
+            self.expect_finding("upgrade_not_finalized", False)
             self.expect_no_way_back(last)
             load.wait_ok(50)
             load.check(nodes)

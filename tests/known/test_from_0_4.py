@@ -4,10 +4,9 @@
 import os
 import time
 
-from known import PATIENCE, Case, ask, expected_failure, harness
+from known import Case, ask, expected_failure, harness
 
 from clockio import Clock
-from harness import wait_until
 from test_upgrade import TODAY, build_release, replace
 
 OLD = os.path.join(harness.TOP, "build/release-0.4/bin")

@@ -875,16 +875,3 @@ TEST(doctor, only_an_intent_that_stays_is_reported)
     buf_close(&record);
     fixture_close(&fixture);
 }
-
-TEST(doctor, an_upgrade_is_noted_until_it_is_finalized)
-{
-    static struct trio trio;
-    open_listed(&trio);
-    trio.members[0].core->identity->is_new_cluster = false;
-    trio_run(&trio, 3000);
-    EXPECT_ALL_FOUND(&trio, "upgrade_not_finalized:");
-    EXPECT_SAYS(trio.members[1].core, "a rollback to release 0.5 is possible");
-    EXPECT_TEXT(trio_ask(&trio, 0, "KV.FINALIZE 9\r\n", 3000), ":1\r\n");
-    EXPECT_ALL_FOUND(&trio, "");
-    trio_close(&trio);
-}
