@@ -1,6 +1,7 @@
 /* eval_reserved.c - see eval_reserved.h. */
 #include "node/engine/eval_reserved.h"
 
+#include "node/engine/databases.h"
 #include "node/engine/pins.h"
 #include "node/engine/view.h"
 #include "storage/base/check.h"
@@ -12,6 +13,12 @@ void eval_reserved_key(struct buf *key, const char *family, struct slice name)
     buf_append(key, RESERVED_PREFIX, RESERVED_PREFIX_SIZE);
     buf_text(key, family);
     buf_append(key, name.data, name.size);
+}
+
+struct slice eval_reserved_receipts(void)
+{
+    static const char key[] = RESERVED_PREFIX "receipts";
+    return slice_of(key, sizeof key - 1);
 }
 
 struct item eval_reserved_find(struct eval *eval, struct slice key)
@@ -75,10 +82,12 @@ bool eval_reserved_gather(struct eval *eval, uint32_t databases, struct buf *kep
     struct buf keys = {0};
     bool ok = eval_reserved_count(eval) < COMMAND_EFFECTS_MAX;
     if (!ok) return refuse(eval);
+    const bool empties_shard = (databases_in_use(eval->shard) & ~databases) == 0;
     list_keys(eval, &keys);
     struct reader reader = reader_of(buf_slice(&keys));
     while (reader.at != reader.end && (ok || (eval->waits && eval_wants_more(eval)))) {
         const struct slice key = reader_sized(&reader);
+        if (empties_shard && slice_equal(key, eval_reserved_receipts())) continue;
         if (!pins_is_in(key, databases)) ok = gather(eval, key, kept) && ok;
     }
     buf_close(&keys);

@@ -9,6 +9,8 @@
 
 /* Appends the prefix, @family and @name: a whole key. */
 void eval_reserved_key(struct buf *key, const char *family, struct slice name);
+/* The key of KV.RECEIPT. It describes the data, so it does not outlive a flush that empties the shard. */
+struct slice eval_reserved_receipts(void);
 /* As eval_peek(), of one that does not expire; no job holds it. */
 struct item eval_reserved_find(struct eval *eval, struct slice key);
 /* Room for a value of @size bytes, and for one more key if it @is_new; without a reply. */

@@ -14,7 +14,7 @@ CALLS = [call.split() for call in f"""
     FCALL x 1 <rw> x, FCALL_RO x 1 <r> x,
     EXPIRE <w> 99, EXPIREAT <w> 9, EXPIRETIME <r>, GET <r>, GETDEL <rw>, GETEX <rw>, GETRANGE <r> 0 1, GETSET <rw> 1,
     INCR <rw>, INCRBY <rw> 1, INCRBYFLOAT <rw> 1, KV.GET <r>, KV.GET <r> AT 1, KV.HISTORY <r>, KV.LOCK <rw> 1 me,
-    KV.ONCE id 1 GET <r>, KV.RANGE <r> <same>, KV.RENEW <rw> 1 me, KV.REPAIR <rw>, KV.UNLOCK <rw> me,
+    KV.NEWER <e> 1, KV.ONCE id 1 GET <r>, KV.RANGE <r> <same>, KV.RENEW <rw> 1 me, KV.REPAIR <rw>, KV.UNLOCK <rw> me,
     KV.TXN IF 1 EXISTS <r> THEN 1 2 DEL <w> ELSE 1 2 GET <r>, KV.WATCH KEY <r>, KV.WATCH PREFIX <r>,
     KV.WATCH RANGE <r> <same>, MEMORY USAGE <e>, MGET <r> <r>, MOVE <rw> 1, MSET <w> 1 <w> 1, MSETNX <w> 1 <w> 1,
     MSETEX 2 <w> 1 <w> 1 EX 99,

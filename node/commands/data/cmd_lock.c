@@ -1,4 +1,4 @@
-/* cmd_lock.c - KV.LOCK, KV.RENEW, KV.UNLOCK.
+/* cmd_lock.c - KV.LOCK, KV.RENEW, KV.UNLOCK, KV.FENCE.
  *
  * A lock is an ordinary key: its value is the owner, its expiry the end of the lock unless it is renewed. Who gets a
  * lock gets a token, from one counter for all locks: each token is larger than all before it, so that whatever the lock
@@ -10,9 +10,11 @@
 #include "node/engine/eval.h"
 #include "node/engine/kvlock.h"
 #include "node/engine/pins.h"
+#include "node/engine/shard.h"
 #include "node/server/util/context.h"
 
 #define WAIT_MS_MAX (24ull * 3600 * 1000)
+#define FENCE_MAX (1ull << 52) /* Tokens stay exact in clients whose numbers are doubles. */
 
 static bool read_ttl(struct eval *eval, uint32_t at, uint64_t *expiry_ms)
 {
@@ -47,8 +49,8 @@ static bool find_owner(struct eval *eval, struct slice owner, struct item *item,
     return true;
 }
 
-/* The next token. False: as find_owner. */
-static bool take_token(struct eval *eval, int64_t *token)
+/* The next token, which is at least @least. False: as find_owner. */
+static bool take_token(struct eval *eval, int64_t least, int64_t *token)
 {
     char text[24];
     const struct slice key = slice_of(LOCK_TOKEN_KEY, sizeof LOCK_TOKEN_KEY - 1);
@@ -62,6 +64,7 @@ static bool take_token(struct eval *eval, int64_t *token)
         if (is_sound) {
             if (!item.exists) pins_note_first_lock(eval);
             *token += 1;
+            if (*token < least) *token = least;
             (void)snprintf(text, sizeof text, "%" PRId64, *token);
             eval_put(eval, key, slice_text(text), 0, &item);
         } else { /* A token from a new beginning would be smaller than those before. */
@@ -120,10 +123,25 @@ void cmd_kv_lock(struct eval *eval)
         wait_or_give_up(eval, wait_ms);
         return;
     }
-    if (!pins_admit(eval, eval->args[1]) || !take_token(eval, &token)) return;
+    if (!pins_admit(eval, eval->args[1]) || !take_token(eval, 1, &token)) return;
     eval_put(eval, eval->args[1], owner, expiry_ms, &item);
     pins_put(eval, eval->args[1], expiry_ms);
     resp_put_int(eval->out, token);
+}
+
+void cmd_kv_fence(struct eval *eval)
+{
+    uint64_t least = 0;
+    int64_t token = 0;
+    if (!eval_uint(eval, 1, &least)) return;
+    if (least > FENCE_MAX) {
+        eval_error(eval, "ERR the token must be at most 4503599627370496");
+    } else if (!shard_may_delete_elements(eval->shard)) {
+        eval_error(eval, "NOSPACE the fencing tokens were not raised, because the remaining disk "
+                         "space is reserved for deletes: free disk space");
+    } else if (take_token(eval, (int64_t)least, &token)) {
+        eval_ok(eval);
+    }
 }
 
 void cmd_kv_renew(struct eval *eval)

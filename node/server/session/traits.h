@@ -158,8 +158,9 @@ enum merge_kind {
     /* Without. */
     MERGE_WAIT, /* The minimum. */
     MERGE_WAITAOF,
-    MERGE_KILL, /* OK if any shard says so. */
-    MERGE_SYNC, /* Always OK. */
+    MERGE_ALL_OK, /* For an idempotent write: OK if all shards of the database say so. */
+    MERGE_KILL,   /* OK if any shard says so. */
+    MERGE_SYNC,   /* Always OK. */
 };
 
 /* What the first argument of a COMMAND_SCRIPT is. */

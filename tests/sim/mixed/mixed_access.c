@@ -106,7 +106,8 @@ const struct mixed_user *mixed_access_choose(struct mixed *mixed)
 static const struct {
     const char *needs, *commands;
 } key_needs[] = {
-    {"e", "exists hexists hlen hstrlen llen memory object scard sismember strlen touch type watch "
+    {"e", "exists hexists hlen hstrlen kv.newer llen memory object scard sismember strlen touch "
+          "type watch "
           "xlen zcard"},
     {"r", "bitcount bitfield_ro bitpos digest dump expiretime geodist geohash geopos georadius_ro "
           "georadiusbymember_ro geosearch get getbit getrange hexpiretime hget hgetall hkeys hmget "
@@ -196,7 +197,8 @@ static bool has_keys(const struct mixed *mixed, const struct mixed_user *user,
 {
     const char *needs = NULL;
     if (part->check == CHECK_FLUSH) return user->writable == EVERY_KEY;
-    if (mixed_form_is(part, "kv.range kv.backup kv.backupdone")) return user->readable == EVERY_KEY;
+    if (mixed_form_is(part, "kv.range kv.backup kv.backupdone kv.fence"))
+        return user->readable == EVERY_KEY;
 
     /* Only the pattern `*` matches the empty key. It is never the destination. */
     if (mixed_form_is(part, "blpop del mget sunionstore") && has_option(part, "")) {

@@ -1,0 +1,100 @@
+/* cmd_receipt.c - KV.RECEIPT and KV.NEWER, with which kvctl finds the keys that were written since an earlier run of
+ * one of its commands (client/kvctl/copy/receipt.h).
+ *
+ * Each shard has its own receipts, because revisions of different shards are unrelated. They are one reserved key,
+ * which older releases store without reading it. It lists them from the least recently written on:
+ *
+ *   u64 id, u64 committed log index or 0, u64 prepared log index, u64 note */
+#include "node/engine/eval_reserved.h"
+#include "node/engine/shard.h"
+
+#define RECEIPT_SIZE 32u
+#define RECEIPTS_MAX 256u
+
+struct receipt {
+    uint64_t id, committed_index, prepared_index, note;
+};
+
+/* False: as eval_value(). */
+static bool read_list(struct eval *eval, struct item *item, struct slice *list)
+{
+    *item = eval_reserved_find(eval, eval_reserved_receipts());
+    *list = (struct slice){0};
+    return !item->exists || eval_value(eval, item, list);
+}
+
+static struct receipt find(struct slice list, uint64_t id)
+{
+    for (uint64_t at = 0; at + RECEIPT_SIZE <= list.size; at += RECEIPT_SIZE) {
+        const uint8_t *row = list.data + at;
+        if (get_u64(row) == id)
+            return (struct receipt){id, get_u64(row + 8), get_u64(row + 16), get_u64(row + 24)};
+    }
+    return (struct receipt){.id = id};
+}
+
+static void store(struct eval *eval, const struct item *item, struct slice list,
+                  const struct receipt *receipt)
+{
+    struct buf next = {0};
+    for (uint64_t at = 0; at + RECEIPT_SIZE <= list.size; at += RECEIPT_SIZE) {
+        if (get_u64(list.data + at) != receipt->id) buf_append(&next, list.data + at, RECEIPT_SIZE);
+    }
+    buf_u64(&next, receipt->id);
+    buf_u64(&next, receipt->committed_index);
+    buf_u64(&next, receipt->prepared_index);
+    buf_u64(&next, receipt->note);
+
+    const uint64_t dropped = next.size > RECEIPTS_MAX * RECEIPT_SIZE ? RECEIPT_SIZE : 0;
+    eval_put(eval, eval_reserved_receipts(), slice_of(next.data + dropped, next.size - dropped), 0,
+             item);
+    buf_close(&next);
+}
+
+void cmd_kv_receipt(struct eval *eval)
+{
+    struct item item;
+    struct slice list;
+    uint64_t id = 0;
+    uint64_t note = 0;
+    const bool commits = eval->count == 4;
+    if (eval->count > 4 || !slice_equal_fold(eval->args[1], commits ? "commit" : "prepare")) {
+        (void)eval_syntax_error(eval); /* Always false. */
+        return;
+    }
+    if (!eval_uint(eval, 2, &id) || (commits && !eval_uint(eval, 3, &note)) ||
+        !read_list(eval, &item, &list))
+        return;
+    if (!shard_may_delete_elements(eval->shard)) {
+        eval_error(eval, "NOSPACE the receipt was not stored, because the remaining disk space is "
+                         "reserved for deletes: free disk space");
+        return;
+    }
+
+    struct receipt receipt = find(list, id);
+    if (commits) {
+        receipt.committed_index = receipt.prepared_index;
+        receipt.note = note;
+    } else {
+        receipt.prepared_index = store_applied_index(eval->shard->store);
+    }
+    store(eval, &item, list, &receipt);
+    eval_ok(eval);
+}
+
+void cmd_kv_newer(struct eval *eval)
+{
+    struct item item;
+    struct slice list;
+    uint64_t id = 0;
+    if (!eval_uint(eval, 2, &id) || !read_list(eval, &item, &list)) return;
+    const struct receipt receipt = find(list, id);
+
+    /* A change that is not applied yet has no revision, and follows every receipt. */
+    item = eval_peek(eval, eval->args[1]);
+    const bool is_older = item.revision != 0 &&
+                          item.revision <= revision_of(receipt.committed_index, UINT16_MAX);
+    resp_put_array(eval->out, 2);
+    resp_put_int(eval->out, item.exists && !is_older);
+    resp_put_int(eval->out, receipt.committed_index != 0 ? (int64_t)receipt.note : -1);
+}

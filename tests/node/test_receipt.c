@@ -1,0 +1,78 @@
+/* Tests of KV.RECEIPT, KV.NEWER and KV.FENCE. */
+#include <stdio.h>
+
+#include "tests/node/trio.h"
+
+#define NEWER(is_newer, note) "*2\r\n:" #is_newer "\r\n:" #note "\r\n"
+
+static void say_ok(struct fixture *f, const char *line)
+{
+    EXPECT_TEXT(fixture_say(f, line), "+OK\r\n");
+}
+
+TEST(receipt, the_prepared_position_counts_once_it_is_committed)
+{
+    struct fixture f;
+    fixture_open(&f);
+    say_ok(&f, "SET old v");
+    say_ok(&f, "KV.RECEIPT PREPARE 1");
+    say_ok(&f, "SET new v");
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER old 1"), NEWER(1, -1));
+
+    say_ok(&f, "KV.RECEIPT COMMIT 1 7");
+    say_ok(&f, "KV.RECEIPT PREPARE 1");
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER old 1"), NEWER(0, 7));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER new 1"), NEWER(1, 7));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER absent 1"), NEWER(0, 7));
+    EXPECT_TEXT(fixture_say(&f, "KV.RECEIPT COMMIT 1"), "-ERR syntax error\r\n");
+    EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":2\r\n");
+    fixture_close(&f);
+}
+
+TEST(receipt, survives_a_restart_and_a_flush_that_leaves_keys)
+{
+    struct fixture f;
+    fixture_open(&f);
+    say_ok(&f, "SET k v");
+    say_ok(&f, "KV.RECEIPT PREPARE 1");
+    say_ok(&f, "KV.RECEIPT COMMIT 1 7");
+    EXPECT_TEXT(fixture_say(&f, "COPY k k DB 1"), ":1\r\n");
+    say_ok(&f, "FLUSHDB");
+    fixture_stop(&f);
+    fixture_start(&f);
+    fixture_run(&f, 2000);
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), NEWER(0, 7));
+
+    say_ok(&f, "FLUSHALL");
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), NEWER(0, -1));
+    fixture_close(&f);
+}
+
+TEST(receipt, the_oldest_one_makes_room)
+{
+    struct fixture f;
+    char line[64];
+    fixture_open(&f);
+    for (int id = 0; id <= 256; id++) {
+        (void)snprintf(line, sizeof line, "KV.RECEIPT PREPARE %d", id);
+        say_ok(&f, line);
+        (void)snprintf(line, sizeof line, "KV.RECEIPT COMMIT %d 7", id);
+        say_ok(&f, line);
+    }
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 0"), NEWER(0, -1));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), NEWER(0, 7));
+    fixture_close(&f);
+}
+
+TEST(receipt, a_fence_only_raises_the_tokens)
+{
+    struct fixture f;
+    fixture_open(&f);
+    say_ok(&f, "KV.FENCE 100");
+    EXPECT_TEXT(fixture_say(&f, "KV.LOCK a 1000 me"), ":101\r\n");
+    say_ok(&f, "KV.FENCE 5");
+    EXPECT_TEXT(fixture_say(&f, "KV.FENCE 4503599627370497"),
+                "-ERR the token must be at most 4503599627370496\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.LOCK b 1000 me"), ":103\r\n");
+    fixture_close(&f);
+}
