@@ -22,6 +22,14 @@ static enum conf_change_state intent_of(const struct member_reconcile_view *view
     return guard_find(&view->members, id) != NULL ? CONF_CHANGE_MEMBER : CONF_CHANGE_GONE;
 }
 
+/* KV.MEMBER LIST passes the committed members. member_check lacks one of them while its removal is in flight. */
+static const char *name_of(const struct member_reconcile_view *view, uint64_t id)
+{
+    for (uint32_t i = 0; i < view->member_check.count; i++)
+        if (view->member_check.nodes[i].id == id) return view->member_check.nodes[i].name;
+    return "";
+}
+
 /* Returns false if the map has no room. */
 static bool put_node(struct shard_map *map, uint64_t id, const char *name, const char *address)
 {
@@ -45,7 +53,7 @@ void control_topology_nodes(struct core *core, const struct member_reconcile_vie
         const struct peer *peer = peers_find(peers, member->id);
         const char *address = peer != NULL ? peer->listed_address : member->address;
         if (member->id == peers->self.node_id) address = core->peering->listed_address;
-        (void)put_node(map, member->id, view->member_check.nodes[i].name,
+        (void)put_node(map, member->id, name_of(view, member->id),
                        address); /* The next pass retries. */
     }
     map->cluster_id = peers->cluster_id;
