@@ -1,5 +1,6 @@
 """Membership and budget changes are judged by the limits and the quorums that will result."""
 
+import contextlib
 import os
 
 import faultio
@@ -20,6 +21,12 @@ def fill_index(node, count=LONG_KEYS):
 
 def address(node):
     return f"{node.name} {node.host}:{node.peer_port}"
+
+
+def attempt(node, words):
+    with contextlib.suppress(harness.ReplyError):
+        return node.call(*words)
+    return None
 
 
 class Members(Case):
@@ -79,6 +86,24 @@ class Members(Case):
             self.assertEqual(LONG_KEYS, key_count(node))
             self.assertIn("still running", self.kvctl(cluster, "member replace node1 --wait", 1))
             self.assertIn("still running", self.kvctl(cluster, f"member replace node3 127.0.0.1:{harness.free_port()} --wait", 1))
+
+    def test_a_successor_joins_while_its_predecessor_is_still_listed(self):
+        with ShardedCluster(3, shards=3) as cluster:
+            leader, lost = cluster.leader(), cluster.followers()[0]
+            lost.kill()
+            new = cluster.joiner(lost.name, os.path.join(cluster.directory, "new")).start()
+            replace = ("KV.MEMBER", "REPLACE", *address(new).split())
+            wait_until("it is accepted", lambda: "expected" in str(attempt(leader, replace)), 30)
+            ids = set()
+
+            def votes():
+                attempt(leader, replace)
+                with leader.client(30) as client:
+                    rows = client.pipeline([("KV.MEMBER", "LIST")] * 20)[-1]
+                ids.update(row[1] for row in rows)
+                return [row[4:6] for row in rows] == [[b"voter", 1]] * 3
+            wait_until("the successor votes", votes, 30, 0)
+            self.assertEqual(4, len(ids))
 
     def test_a_removal_must_not_leave_the_quorum_to_a_slow_disk(self):
         with Cluster(3, start=False) as cluster:

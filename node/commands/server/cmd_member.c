@@ -492,6 +492,12 @@ void cmd_member_remove(struct eval *eval)
 
 #define STARTUP_MS 5000u
 
+static void reject_starting(struct request *request, const char *name)
+{
+    buf_printf(&request->text, "%s " MEMBER_SUCCESSOR_STARTING ": check `kvctl member list`", name);
+    (void)reject(request, "alive");
+}
+
 /* Between KV.JOIN and its first acknowledgment, a running node looks like a dead one. Replies if it returns true. */
 static bool is_starting(struct request *request, uint64_t id, const char *name)
 {
@@ -500,8 +506,7 @@ static bool is_starting(struct request *request, uint64_t id, const char *name)
     if (id != watch->joined_id || core->now_ms - watch->joined_ms >= STARTUP_MS ||
         replica_match(core->shard->replica, id) > 0)
         return false;
-    buf_printf(&request->text, "%s " MEMBER_SUCCESSOR_STARTING ": check `kvctl member list`", name);
-    (void)reject(request, "alive");
+    reject_starting(request, name);
     return true;
 }
 
@@ -523,21 +528,28 @@ static bool remove_dead(struct request *request, const struct member_check_node 
                    node->name);
         return reject(request, "alive");
     }
-    if (is_starting(request, node->id, node->name)) return false;
     const enum member_check_answer answer = check_remove(request, node->id);
     if (answer != MEMBER_CHECK_OK) return reject(request, member_check_code(answer));
     *gone = row_of(request, node);
     return true;
 }
 
-/* Rejects the command and returns true if an earlier one has done its work. @other is a non-member of that name. */
+/* Rejects the command and returns true if an earlier one has done its work. */
 static bool is_replaced(struct request *request, const struct member_check_node *node,
-                        const struct conf_change *other, struct slice address)
+                        struct slice address)
 {
     const struct conf_change row = row_of(request, node);
-    if (other != NULL && other->state == CONF_CHANGE_MEMBER &&
-        is_starting(request, other->id, other->name))
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        const struct conf_change *next = &request->view.rows[i];
+        if (next->state == CONF_CHANGE_MEMBER && strcmp(next->name, row.name) == 0 &&
+            is_starting(request, next->id, next->name))
+            return true;
+    }
+    /* kvctl could not tell the two apart in the member list. */
+    if (member_successor_overlaps(&request->view, row.name)) {
+        reject_starting(request, row.name);
         return true;
+    }
     if (!node->is_connected || is_hung(request, node) || !member_successor_matches(&row, address) ||
         !member_successor_is_recent(request->core, &request->view, &row))
         return false;
@@ -562,8 +574,7 @@ static void replace(struct request *request)
     const struct member_check_node *node = find_member(request, name);
     const struct conf_change *other = find_non_member(request, name);
     if (node != NULL) {
-        if (is_replaced(request, node, other, address) || !remove_dead(request, node, &gone))
-            return;
+        if (is_replaced(request, node, address) || !remove_dead(request, node, &gone)) return;
     } else if (other == NULL) {
         (void)reject_unknown(request, name);
         return;

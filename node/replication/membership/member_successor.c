@@ -14,6 +14,18 @@ bool member_successor_matches(const struct conf_change *row, struct slice addres
            (address.size == 0 || slice_equal(address, slice_text(row->address)));
 }
 
+bool member_successor_overlaps(const struct member_reconcile_view *view, const char *name)
+{
+    for (uint32_t i = 0; i < view->count; i++) {
+        const struct conf_change *row = &view->rows[i];
+        if (row->state == CONF_CHANGE_MEMBER && strcmp(row->name, name) == 0 &&
+            guard_find(&view->members, row->replaces) != NULL &&
+            member_reconcile_is_reachable(view, row->id))
+            return true;
+    }
+    return false;
+}
+
 static bool awaits_replica(const struct shard_map *map, uint64_t node)
 {
     for (uint32_t id = 1; map != NULL && id < SHARDS_MAX; id++) {
@@ -34,6 +46,7 @@ bool member_successor_is_recent(const struct core *core, const struct member_rec
         return true;
     for (uint32_t i = 0; i < view->count; i++) {
         const struct conf_change *old = &view->rows[i];
+        if (old->state == CONF_CHANGE_LEAVING && old->id == row->replaces) return true;
         if (old->state == CONF_CHANGE_GONE && strcmp(old->name, row->name) == 0 &&
             core->shard->now.wall_ms < old->removed_ms + RECENT_MS)
             return true;

@@ -16,6 +16,8 @@ struct member_reconcile_view;
 
 /* True if @row replaces a member and is at @address, unless that is empty. */
 bool member_successor_matches(const struct conf_change *row, struct slice address);
+/* True if a running successor with this @name is a member, and so is the node that it replaces. */
+bool member_successor_overlaps(const struct member_reconcile_view *view, const char *name);
 /* True if the replacement that made @row a member is unfinished, or began within the last hour. */
 bool member_successor_is_recent(const struct core *core, const struct member_reconcile_view *view,
                                 const struct conf_change *row);
