@@ -1,7 +1,9 @@
-/* fuzz_cutoff.c - any bytes as the argument of --at or --keep, a standby's marker, and a log entry that --rev cuts. */
+/* fuzz_cutoff.c - any bytes as the argument of --at or --keep, a standby's marker, stored fingerprints, and a
+ * log entry that --rev cuts. */
 #include <stddef.h>
 
 #include "client/kvctl/backup/cutoff.h"
+#include "client/kvctl/copy/fingerprint.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -44,6 +46,18 @@ static void check_status(const char *text)
     CHECK(again.lag_ms == status.lag_ms);
 }
 
+static void check_fingerprints(struct slice records)
+{
+    struct fingerprint_table table = {0};
+    if (fingerprint_decode(&table, records)) {
+        const uint64_t summary = fingerprint_summary(&table);
+        CHECK(fingerprint_decode(&table, records));
+        CHECK(fingerprint_summary(&table) == summary);
+    }
+    CHECK(fingerprint_count(&table) <= records.size / FINGERPRINT_RECORD_SIZE);
+    fingerprint_close(&table);
+}
+
 static void check_cut(const struct record *record, uint32_t ordinal)
 {
     struct buf bytes = {0};
@@ -72,6 +86,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_status((const char *)text.data);
     buf_close(&text);
     check_duration(slice_of(data, size));
+    check_fingerprints(slice_of(data, size));
     const struct record record = {
         .index = 5, .type = RECORD_COMMAND, .payload = slice_of(data, size)};
     if (effect_body_check(record.payload) != OK) return 0;

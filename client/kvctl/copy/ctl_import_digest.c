@@ -111,6 +111,7 @@ void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct 
     const uint64_t expiry_ms = element->expiry_ms;
     *sum += expiry_ms != 0 ? hash64_seeded(&expiry_ms, sizeof expiry_ms, hash) : hash;
     digest->content += hash;
+    if (expiry_ms != 0) digest->volatile_content += hash;
     if (expiry_ms != 0 && (digest->field_due_ms == 0 || expiry_ms < digest->field_due_ms))
         digest->field_due_ms = expiry_ms;
     count_element(digest, type, element);

@@ -1,0 +1,159 @@
+#include "client/kvctl/copy/fingerprint.h"
+
+#include "storage/base/hash.h"
+
+#define CLOCK_ERROR_S 2u
+#define VALUE_SIZE 12u /* In the table: timed, due_s and size. The revision is stable. */
+
+static uint32_t saturate(uint64_t number)
+{
+    return number < UINT32_MAX ? (uint32_t)number : UINT32_MAX;
+}
+
+struct fingerprint fingerprint_of(const struct ctl_digest *digest)
+{
+    if (digest->size == 0) return (struct fingerprint){.stable = FINGERPRINT_ABSENT};
+    const uint64_t stable[] = {digest->content - digest->volatile_content, digest->expiry_ms != 0};
+    const uint64_t timed[] = {digest->lasting + digest->expiring, digest->expiry_ms};
+    return (struct fingerprint){.stable = hash64(stable, sizeof stable) | 2,
+                                .timed = (uint32_t)hash64(timed, sizeof timed) | 1,
+                                .due_s = saturate(ctl_digest_due_ms(digest) / 1000),
+                                .size = saturate(digest->size)};
+}
+
+struct fingerprint fingerprint_without_times(struct fingerprint print)
+{
+    print.timed = 0;
+    if (print.due_s != UINT32_MAX) print.due_s = 0;
+    return print;
+}
+
+bool fingerprint_is_due(struct fingerprint print, uint64_t now_ms)
+{
+    return print.stable != FINGERPRINT_ABSENT && print.due_s <= now_ms / 1000 + CLOCK_ERROR_S;
+}
+
+bool fingerprint_matches(struct fingerprint written, struct fingerprint found, uint64_t now_ms)
+{
+    const bool is_due = fingerprint_is_due(written, now_ms);
+    if (written.stable == FINGERPRINT_ANY || (is_due && found.stable == FINGERPRINT_ABSENT))
+        return true;
+    return written.stable == found.stable &&
+           (is_due || written.timed == 0 || written.timed == found.timed);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+struct fingerprint_id fingerprint_id_of(uint64_t space, struct slice name)
+{
+    CHECK(space < FINGERPRINT_SPACES);
+    return (struct fingerprint_id){space, hash64(name.data, name.size)};
+}
+
+struct fingerprint fingerprint_get(const struct fingerprint_table *table, struct fingerprint_id id)
+{
+    uint8_t name[sizeof id.hash];
+    const struct keydir *space = table->spaces[id.space];
+    put_u64(name, id.hash);
+    const struct keydir_entry *entry = space != NULL
+                                           ? keydir_find(space, slice_of(name, sizeof name))
+                                           : NULL;
+    if (entry == NULL) return (struct fingerprint){.stable = FINGERPRINT_ABSENT};
+    const uint8_t *value = keydir_info(entry).inline_value.data;
+    return (struct fingerprint){entry->revision, get_u32(value), get_u32(value + 4),
+                                get_u32(value + 8)};
+}
+
+void fingerprint_set(struct fingerprint_table *table, struct fingerprint_id id,
+                     struct fingerprint print)
+{
+    uint8_t name[sizeof id.hash];
+    uint8_t value[VALUE_SIZE];
+    struct keydir **space = &table->spaces[id.space];
+    put_u64(name, id.hash);
+    if (*space != NULL) (void)keydir_remove(*space, slice_of(name, sizeof name), NULL);
+    if (print.stable == FINGERPRINT_ABSENT) return;
+
+    if (*space == NULL) *space = keydir_create(0);
+    put_u32(value, print.timed);
+    put_u32(value + 4, print.due_s);
+    put_u32(value + 8, print.size);
+    keydir_put(*space, slice_of(name, sizeof name), slice_of(value, sizeof value), 0, print.stable,
+               0, (struct place){0}, NULL);
+}
+
+uint64_t fingerprint_count(const struct fingerprint_table *table)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < FINGERPRINT_SPACES; i++)
+        count += table->spaces[i] != NULL ? keydir_count(table->spaces[i]) : 0;
+    return count;
+}
+
+void fingerprint_list(const struct fingerprint_table *table, struct buf *ids)
+{
+    struct keydir_cursor cursor;
+    for (uint32_t i = 0; i < FINGERPRINT_SPACES; i++) {
+        if (table->spaces[i] == NULL) continue;
+        for (const struct keydir_entry *entry =
+                 keydir_seek(table->spaces[i], slice_text(""), &cursor);
+             entry != NULL; entry = keydir_next(&cursor)) {
+            const struct fingerprint_id id = {i, get_u64(keydir_entry_key(entry).data)};
+            buf_append(ids, &id, sizeof id);
+        }
+    }
+}
+
+uint64_t fingerprint_summary(const struct fingerprint_table *table)
+{
+    struct buf list = {0};
+    uint64_t sum = 0;
+    uint32_t last_s = 0;
+    fingerprint_list(table, &list);
+    const struct fingerprint_id *ids = (void *)list.data;
+    for (uint64_t i = 0; i < list.size / sizeof *ids; i++) {
+        const struct fingerprint print = fingerprint_get(table, ids[i]);
+        if (print.due_s == UINT32_MAX || ids[i].space == FINGERPRINT_LIBRARIES)
+            sum += hash64_seeded(&ids[i], sizeof ids[i], print.stable);
+        if (print.due_s != UINT32_MAX && print.due_s > last_s) last_s = print.due_s;
+    }
+    buf_close(&list);
+    return (sum & INT32_MAX) << 32 | last_s;
+}
+
+bool fingerprint_matches_summary(const struct fingerprint_table *table, uint64_t earlier)
+{
+    const uint64_t summary = fingerprint_summary(table);
+    return summary >> 32 == earlier >> 32 && (uint32_t)summary <= (uint32_t)earlier;
+}
+
+void fingerprint_close(struct fingerprint_table *table)
+{
+    for (uint32_t i = 0; i < FINGERPRINT_SPACES; i++) keydir_destroy(table->spaces[i]);
+    *table = (struct fingerprint_table){0};
+}
+
+/* ---- stored records -------------------------------------------------------------------------- */
+
+void fingerprint_encode(struct buf *out, struct fingerprint_id id, struct fingerprint print)
+{
+    buf_u8(out, (uint8_t)id.space);
+    buf_u64(out, id.hash);
+    buf_u64(out, print.stable);
+    buf_u32(out, print.timed);
+    buf_u32(out, print.due_s);
+    buf_u32(out, print.size);
+}
+
+bool fingerprint_decode(struct fingerprint_table *table, struct slice records)
+{
+    if (records.size % FINGERPRINT_RECORD_SIZE != 0) return false;
+    for (uint64_t offset = 0; offset < records.size; offset += FINGERPRINT_RECORD_SIZE) {
+        const uint8_t *at = records.data + offset;
+        if (at[0] >= FINGERPRINT_SPACES) return false;
+        fingerprint_set(table, (struct fingerprint_id){at[0], get_u64(at + 1)},
+                        (struct fingerprint){get_u64(at + 9), get_u32(at + 17), get_u32(at + 21),
+                                             get_u32(at + 25)});
+    }
+    return true;
+}

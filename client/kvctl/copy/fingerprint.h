@@ -1,0 +1,64 @@
+/* fingerprint.h - what kvctl has last written to each key of a target, in a few bytes per key.
+ *
+ * Fingerprints depend only on contents, so they work on Redis too, and survive failovers and slot migrations. They
+ * allow for the one thing that a target does by itself, which is expiry.
+ *
+ * A stored record is: u8 space, u64 hash of the name, u64 stable, u32 timed, u32 due_s, u32 size. */
+#ifndef KV_KVCTL_COPY_FINGERPRINT_H
+#define KV_KVCTL_COPY_FINGERPRINT_H
+
+#include "client/kvctl/copy/ctl_import_digest.h"
+#include "storage/index/keydir.h"
+
+#define FINGERPRINT_RECORD_SIZE 29u
+/* The spaces after the databases. Their records have only the field stable. */
+#define FINGERPRINT_LIBRARIES SPACE_DATABASES
+#define FINGERPRINT_NOTES (SPACE_DATABASES + 1)
+#define FINGERPRINT_SPACES (SPACE_DATABASES + 2)
+
+/* Values of fingerprint.stable. */
+#define FINGERPRINT_ABSENT 0u
+#define FINGERPRINT_ANY 1u /* The key is kvctl's, but its contents are not known. */
+
+struct fingerprint {
+    uint64_t stable; /* Covers the elements without a TTL, and whether the key has one. */
+    uint32_t timed;  /* Covers all elements and expiry times; 0: those are not known. */
+    uint32_t due_s;  /* The Unix time from which the key or a field may have expired. */
+    uint32_t size;   /* Roughly that of the value. */
+};
+
+struct fingerprint_id {
+    uint64_t space, hash;
+};
+
+/* All zero: empty. */
+struct fingerprint_table {
+    struct keydir *spaces[FINGERPRINT_SPACES];
+};
+
+struct fingerprint fingerprint_of(const struct ctl_digest *digest);
+/* For a value whose expiry times on the target are not known exactly. */
+struct fingerprint fingerprint_without_times(struct fingerprint print);
+bool fingerprint_is_due(struct fingerprint print, uint64_t now_ms);
+/* Whether a key that was @written can be @found at @now_ms, although no client has changed it. */
+bool fingerprint_matches(struct fingerprint written, struct fingerprint found, uint64_t now_ms);
+
+struct fingerprint_id fingerprint_id_of(uint64_t space, struct slice name);
+/* The table does not store FINGERPRINT_ABSENT, and returns it for an unknown @id. */
+struct fingerprint fingerprint_get(const struct fingerprint_table *table, struct fingerprint_id id);
+void fingerprint_set(struct fingerprint_table *table, struct fingerprint_id id,
+                     struct fingerprint print);
+uint64_t fingerprint_count(const struct fingerprint_table *table);
+/* Appends each struct fingerprint_id to @ids. */
+void fingerprint_list(const struct fingerprint_table *table, struct buf *ids);
+/* 63 bits: a hash of the keys and libraries in which nothing can expire, and the last due_s of the other keys. */
+uint64_t fingerprint_summary(const struct fingerprint_table *table);
+/* Whether expiry alone can have led from the @earlier summary to the table. */
+bool fingerprint_matches_summary(const struct fingerprint_table *table, uint64_t earlier);
+void fingerprint_close(struct fingerprint_table *table);
+
+void fingerprint_encode(struct buf *out, struct fingerprint_id id, struct fingerprint print);
+/* Applies stored @records in order. Returns false if they are malformed. */
+bool fingerprint_decode(struct fingerprint_table *table, struct slice records);
+
+#endif
