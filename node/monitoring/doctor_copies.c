@@ -92,6 +92,7 @@ static const char *const standby_texts[STANDBY_STATE_COUNT] = {
     [STANDBY_SUPERSEDED] = "has stopped because a newer cluster continues the archive",
     [STANDBY_INCOMPLETE] = "has stopped without applying everything in the archive",
     [STANDBY_FAILED] = "has failed",
+    [STANDBY_FENCED] = "has stopped because clients write to this cluster",
 };
 
 /* The marker's own time also covers the period before this node started. It comes from another member's clock, so it

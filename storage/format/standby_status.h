@@ -36,6 +36,7 @@ enum standby_state {
     STANDBY_SUPERSEDED, /* A newer cluster continues the archive. The standby must follow that one. */
     STANDBY_INCOMPLETE, /* It could not apply everything in the archive. */
     STANDBY_FAILED,     /* For another reason, such as a rejected write or keys that differ. */
+    STANDBY_FENCED,     /* Clients have written to the standby, so it counts as promoted. */
     STANDBY_STATE_COUNT,
 };
 
@@ -53,7 +54,7 @@ static inline const char *standby_state_name(enum standby_state state)
 {
     static const char *const names[STANDBY_STATE_COUNT] = {
         "none",    "loading",   "copying",  "catching-up", "caught-up",  "verifying", "unreachable",
-        "stalled", "ambiguous", "finished", "superseded",  "incomplete", "failed"};
+        "stalled", "ambiguous", "finished", "superseded",  "incomplete", "failed",    "fenced"};
     return names[state];
 }
 

@@ -269,7 +269,8 @@ class Following(ExportTest):
         run(self.theirs, [("LSET", "list:many", 5, "x"), ("PERSIST", "mortal"), ("DEL", "set:many"), ("SET", "extra", 1),
                           ("XACK", "stream:many", "g", "1-0")])
         self.assertIn("differ on the target: 5;", str(self.follower.stop(REFUSED)))
-        self.export(self.url)
+        self.assertIn("copied to it: 5;", self.export(self.url, code=REFUSED))
+        self.export(self.url, "--overwrite")
         self.assert_same(self.ours, self.theirs)
 
     def test_a_second_export_takes_over(self):

@@ -118,7 +118,7 @@ class Repair(RepairTest):
         data = self.file.read_bytes()
         for name, piped, code, value in (("-", data[:-100], REFUSED, b"new"), ("/dev/stdin", data, 0, b"old"), ("-", data, 0, b"old")):
             done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.leader().client_port}",
-                                   *timeout_option(), "import", name],
+                                   *timeout_option(), "import", name, "--overwrite"],
                                   input=piped, capture_output=True, env=harness.clean_environment(), check=False)
             self.assertEqual((code, value), (done.returncode, self.ours.call("GETSET", "k", "new")), done.stderr)
 

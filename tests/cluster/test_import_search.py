@@ -132,7 +132,7 @@ class Files(MigrationTest):
         self.assertEqual(['my "field" 98', "NUMERIC", "s", "GEOSHAPE", "FLAT"], command[-5:])
         self.ours.call(*command[:-3])
         self.assertIn("keeps its definition", self.load(data)[1])
-        self.load(data, "--prune", code=REFUSED)
+        self.load(data, "--prune", "--yes", code=REFUSED)
         self.assertEqual(["graph", "idx", "shapes"], indexes(self.ours))
 
     def test_the_options_select_and_replace_indexes(self):
@@ -143,7 +143,7 @@ class Files(MigrationTest):
         self.load(data, "--source-db", 0, "--db", 4)
         self.load(data, "--source-db", 1, "--db", 5)
         self.assertEqual((before, ["idx"], []), (definition(self.ours, "idx"), indexes(self.ours, 4), indexes(self.ours, 5)))
-        self.load(data, "--prune")
+        self.load(data, "--prune", "--yes")
         self.assert_defined(self.ours, "idx", "SCHEMA n NUMERIC")
 
     def test_an_index_that_precedes_a_flush_is_replaced(self):
@@ -157,7 +157,7 @@ class Files(MigrationTest):
         counts, messages = self.load(data)
         self.assertEqual((0, 0), counts)
         self.assertIn("stemming", messages)
-        self.load(data, "--prune")
+        self.load(data, "--prune", "--yes")
         self.assert_defined(self.ours, "i", "SCHEMA t TEXT")
 
         build_release("release-0.4")

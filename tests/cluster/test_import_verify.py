@@ -104,10 +104,10 @@ class Verifying(ImportTest):
         self.assert_same()
         self.assertEqual((counts["verified"] + len(changes) - 1, 1), (counts["copied"], counts["deleted"]))
 
-    def test_a_key_that_was_changed_in_the_cluster_is_repaired(self):
+    def test_a_key_that_was_changed_in_the_cluster_is_repaired_on_request(self):
         self.theirs.call("MSET", "a", 1, "b", 2)
         url = self.before_the_verification(lambda: run(self.ours, [("DEL", "a"), ("PEXPIREAT", "b", LATER)]))
-        self.assertEqual(4, self.counts(url, "--no-follow")["copied"])
+        self.assertEqual(4, self.counts(url, "--no-follow", "--overwrite")["copied"])
         self.assert_same()
 
     def test_keys_too_large_for_a_dump_are_compared_in_pages(self):
@@ -232,7 +232,8 @@ class Verifying(ImportTest):
 
     def test_keys_that_keep_differing_are_named(self):
         self.theirs.call("MSET", "contested", 0, "other", 0)
-        done = self.copy(self.before_each(b"SCAN", lambda: self.ours.call("INCR", "contested")), "--no-follow", code=REFUSED)
+        done = self.copy(self.before_each(b"SCAN", lambda: self.ours.call("INCR", "contested")), "--no-follow", "--overwrite",
+                         code=REFUSED)
         self.assertRegex(done.stderr, '(?s)differs from the source: "contested".*1 keys differ .* resumes')
         self.assertNotIn('"other"', done.stderr)
 

@@ -89,9 +89,9 @@ class Standby(MirrorTest):
         self.theirs.call("KV.BUDGET", 3, "MAXBYTES", 1, "POLICY", "allkeys-random")
         wait_until("the standby evicts", lambda: not run(self.theirs, [("SELECT", 3), ("DBSIZE",), ("SELECT", 0)])[1], 60)
         self.theirs.call("KV.BUDGET", 3, "MAXBYTES", 0, "POLICY", "default")
-        for options in ((), ("--prune",)):
-            self.assertRegex(str(self.follower.stop(REFUSED)), "differ on the target: 2;.*--prune")
-            self.follow(*options)
+        self.assertRegex(str(self.follower.stop(REFUSED)), "differ on the target: 2;.*--prune")
+        self.assertRegex(str(self.start(self.standby, "import", "--follow").result(REFUSED)), "conflict.*--prune")
+        self.follow("--prune")
         self.follower.finish()
         self.assert_same(self.ours, self.theirs, MARKER)
 
@@ -103,8 +103,8 @@ class Standby(MirrorTest):
             self.follow()
             self.catch_up(self.follower, self.ours, self.theirs)
             self.follower.stop()
-            self.theirs.call("LSET", "large", 40, "x")
             self.follow()
+            self.theirs.call("LSET", "large", 40, "x")
             self.assertIn("differ on the target: 1;", str(self.follower.stop(REFUSED)))
 
     def test_an_outage_of_the_primary_changes_only_expiry_times(self):

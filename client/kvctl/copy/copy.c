@@ -4,6 +4,7 @@
 
 /* Only the expiry of a key is changed if it lasts this much longer. */
 #define EXPIRY_MARGIN_MS 10000u
+#define FIELD_COUNT_MAX 20000u
 #define PROBE_COUNT_MAX 1000u
 
 /* ---- passes ---------------------------------------------------------------------------------- */
@@ -11,6 +12,7 @@
 static void skip(struct copy *copy, uint64_t database, struct slice key, const char *why)
 {
     struct ctl_import *import = copy->target->import;
+    if (copy->target->guard->is_rehearsal) return;
     ctl_import_skip(import, ctl_import_source(import, database), key, why);
     if (copy->needs_all)
         ctl_import_fail(import, CTL_REFUSED, "skipped",
@@ -44,7 +46,7 @@ static void run_pass(struct copy *copy, const char *activity, bool reads_target,
     copy->verifier.context = copy;
     copy->visit = visit;
     copy->reads_target = reads_target;
-    copy->key_count = 0;
+    copy->key_count = copy->position = 0;
     copy->walk(copy, activity);
     verifier_flush(&copy->verifier);
 }
@@ -143,19 +145,31 @@ static bool update_expiries(struct copy *copy, const struct verifier_key *key,
     const uint64_t due_ms = ctl_digest_due_ms(&key->copy);
     struct rdb_reader reader;
     if (target->is_pipelined) return false; /* Its user may lack the commands below. */
+    /* The fields must fit in one batch, because the guard's reads would overwrite the reader's buffers. */
+    if (source->field_due_ms != 0 && source->count > FIELD_COUNT_MAX) return false;
     if (!verifier_exists(key) || source->content != key->copy.content ||
         source->counters != key->copy.counters || !ctl_digest_same_records(source, &key->copy) ||
         due_ms < target_now_ms(target) + EXPIRY_MARGIN_MS)
         return false;
     if (copy->deadline_ms == 0 || due_ms < copy->deadline_ms) copy->deadline_ms = due_ms;
+    const struct fingerprint print = guard_fingerprint(target->guard, entry);
+    guard_announce(target->guard, GUARD_REPLACE, key->key, print);
     target_add_expiry(target, key->key, entry->expiry_ms);
     rdb_read_begin(&reader, &entry->value, &target->import->room);
     for (struct element field; source->field_due_ms != 0 && ctl_import_next(&reader, &field);) {
         if (field.expiry_ms != 0) target_add_field_expiry(target, key->key, &field);
-        target_commit_if_full(target);
     }
     target->import->copied_count++;
     return true;
+}
+
+/* A database that has lost all of the source's keys is being restored again, which overrides no client. */
+static bool stays_deleted(struct copy *copy, const struct verifier_key *key,
+                          const struct rdb_entry *entry)
+{
+    struct guard *guard = copy->target->guard;
+    return (copy->surviving >> key->database & 1) != 0 && !verifier_exists(key) &&
+           copy->position < guard->written_count && !guard_may_recreate(guard, key, entry);
 }
 
 static void write_key(struct copy *copy, const struct verifier_key *key)
@@ -169,11 +183,15 @@ static void write_key(struct copy *copy, const struct verifier_key *key)
             target_delete(copy->target, key->key);
     } else if (copy->reads_target &&
                verifier_match(&copy->verifier, key, &entry, &source) == CTL_MATCH_EQUAL) {
+        guard_adopt(copy->target->guard, key);
         import->same_count += copy->target->is_bulk;
-    } else if (!copy->reads_target || !update_expiries(copy, key, &entry, &source)) {
+    } else if (!copy->reads_target || (!stays_deleted(copy, key, &entry) &&
+                                       !update_expiries(copy, key, &entry, &source))) {
         if (entry.value.body.size > TARGET_PIECE_SIZE) commit_expiries(copy);
         copy_put(copy, key->database, &entry);
     }
+    copy->position++;
+    if (copy->room.evicting == 0) guard_note_progress(copy->target->guard, copy->position);
     if (key->is_last) commit_expiries(copy);
     target_commit_if_full(copy->target);
 }
@@ -211,8 +229,35 @@ void copy_keys(struct copy *copy)
         (void)target_commit(target, NULL);
     }
     copy->is_writing = true;
-    run_pass(copy, "copying", copy->skips_equal, write_key);
+    run_pass(copy, target->guard->is_rehearsal ? "comparing" : "copying", copy->skips_equal,
+             write_key);
     copy->is_writing = target->is_bulk = false;
+}
+
+static void rehearse(void *context)
+{
+    struct copy *copy = context;
+    const bool skips_equal = copy->skips_equal;
+    copy->skips_equal = true;
+    copy_keys(copy);
+    copy->skips_equal = skips_equal;
+}
+
+static void find_survivor(struct copy *copy, const struct verifier_key *key)
+{
+    copy->surviving |= (uint32_t)verifier_exists(key) << key->database;
+}
+
+bool copy_rehearse(struct copy *copy, const char *doubt)
+{
+    if (copy->target->guard->written_count > 0) run_pass(copy, "comparing", true, find_survivor);
+    copy->skips_equal |= copy->surviving != 0;
+    return guard_rehearse(copy->target->guard, rehearse, copy, doubt);
+}
+
+const char *copy_doubt(const struct copy *copy)
+{
+    return copy->prunes && copy->key_count == 0 ? "is empty" : NULL;
 }
 
 void copy_update(struct copy *copy)
@@ -263,8 +308,10 @@ static void verify_key(struct copy *copy, const struct verifier_key *key)
     struct ctl_import *import = copy->target->import;
     struct rdb_entry entry;
     const bool exists = copy->load(copy, key, &entry);
+    if (guard_keeps(copy->target->guard, key->database, key->key)) return;
     if (copy->target->is_unreadable || (!exists && !copy->is_exclusive)) return;
     if (!differs(copy, *key, exists ? &entry : NULL, &copy->stale_ms)) {
+        guard_adopt(copy->target->guard, key);
         import->verified_count++;
     } else if (exists && import->skipped_count > 0 &&
                target_value_error(copy->target, &entry) != NULL) {
@@ -284,6 +331,7 @@ void copy_verify(struct copy *copy, const char *advice)
     struct ctl_import *import = copy->target->import;
     struct verifier_key key;
     if (import->is_dry_run) return;
+    if (copy->room.evicting == 0) guard_note_progress(copy->target->guard, UINT64_MAX);
     import->verified_count = 0;
     run_pass(copy, "verifying", true, verify_key);
     for (struct target_scan scan = {.target = copy->target};

@@ -5,12 +5,13 @@
 #ifndef KV_KVCTL_COPY_COPY_H
 #define KV_KVCTL_COPY_COPY_H
 
+#include "client/kvctl/copy/guard.h"
 #include "client/kvctl/copy/room.h"
 
 /* For a copy that is not exclusive, other writers do not explain a difference. */
 #define COPY_BUG_ADVICE "these values do not arrive intact; please report this as a bug"
 
-/* To initialize, set the first four fields. The target is open and claimed. */
+/* To initialize, set the first four fields. The target is open, and claimed with guard_claim(). */
 struct copy {
     struct target *target;
     /* Calls copy_visit() for each selected key. @activity is for the progress line. */
@@ -35,6 +36,8 @@ struct copy {
     bool
         has_shrinking; /* Memory is short, and some keys are larger on the target than in the source. */
     uint64_t key_count, difference_count, probe_count;
+    uint64_t position;    /* Of the key that is being written, in the walk. */
+    uint32_t surviving;   /* A bit for each database that still has a key of the source. */
     int64_t stale_ms;     /* For target_await_replica(), which the whole verification shares. */
     uint64_t deadline_ms; /* The batch relies on keys that expire then; 0: on none. */
 };
@@ -45,6 +48,10 @@ void copy_put(struct copy *copy, uint64_t database, const struct rdb_entry *entr
 
 /* Like room_check(). Writes nothing. */
 bool copy_check_room(struct copy *copy);
+/* Like guard_rehearse(), after copy_check_room(). */
+bool copy_rehearse(struct copy *copy, const char *doubt);
+/* The doubt about a source without keys, or NULL. */
+const char *copy_doubt(const struct copy *copy);
 /* The last batch is left for the caller to commit. */
 void copy_keys(struct copy *copy);
 /* Rewrites the keys of the walk that differ. Unlike copy_keys(), it replaces each one atomically. */

@@ -174,8 +174,8 @@ static void write_file(struct mirror *mirror, const char *path, const struct for
 static void export_file(struct mirror *mirror, const struct ctl_args *args)
 {
     static const enum ctl_option server_options[] = {
-        CTL_FOLLOW,     CTL_PRUNE,   CTL_TARGET_CACERT, CTL_TARGET_CERT,
-        CTL_TARGET_KEY, CTL_DRY_RUN, CTL_FORCE};
+        CTL_OVERWRITE,   CTL_FOLLOW,     CTL_PRUNE,   CTL_TARGET_CACERT,
+        CTL_TARGET_CERT, CTL_TARGET_KEY, CTL_DRY_RUN, CTL_FORCE};
     struct ctl_import *import = mirror->import;
     const char *path = args->words[0].data;
     const char *port = strrchr(path, ':');

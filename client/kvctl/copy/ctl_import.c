@@ -188,9 +188,10 @@ static void report(const struct ctl_import *import)
     const struct {
         const char *name;
         uint64_t count;
-    } rows[] = {{"unchanged", import->same_count},  {"deleted", import->deleted_count},
-                {"expired", import->expired_count}, {"skipped", import->skipped_count},
-                {"changed", import->changed_count}, {"evicted", import->evicted_count}};
+    } rows[] = {{"unchanged", import->same_count},    {"deleted", import->deleted_count},
+                {"expired", import->expired_count},   {"skipped", import->skipped_count},
+                {"changed", import->changed_count},   {"evicted", import->evicted_count},
+                {"conflicts", import->conflict_count}};
     const size_t count = sizeof rows / sizeof rows[0];
     if (import->ctl->json) {
         ctl_json_begin();

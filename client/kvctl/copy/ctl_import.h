@@ -7,6 +7,7 @@
  *   kvctl-import:SOURCE        the marker (target.h)
  *   kvctl-import:SOURCE:keys   the ledger, per database: keys copied from a server, deleted when it loses them
  *   kvctl-import:SOURCE:libs   the same for function libraries
+ *   kvctl-import:SOURCE:0      the fingerprints of what was written (guard.h)
  *   kvctl-import:SOURCE:N...   a value that is being staged
  *
  * The first failure is sticky: all later calls do nothing. */
@@ -38,6 +39,8 @@ struct ctl_import {
     bool prunes, is_dry_run, is_forced, is_confirmed; /* --prune, --dry-run, --force, --yes */
     struct target *target;                            /* NULL: it is not open. */
     enum conflict_choice choice;
+    bool accepts_losses; /* --yes. Unlike is_confirmed, a warning of eviction does not set it. */
+    uint64_t conflict_count;    /* keys and libraries that stay as a client has written them */
     uint64_t revision, time_ms; /* the copied state of a FlashKV source; otherwise 0 */
     uint64_t
         archive_end_ms; /* A stopped standby has all writes that were acknowledged before this time. */

@@ -37,8 +37,9 @@ bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
         [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,     [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP,
         [CTL_SKIP_CORRUPT] = CTL_IMPORT_BACKUP, [CTL_PLAINTEXT] = CTL_IMPORT_BACKUP};
     static const bool is_common[CTL_OPTION_COUNT] = {
-        [CTL_SOURCE_DB] = true, [CTL_PREFIX] = true, [CTL_PRUNE] = true,
-        [CTL_DRY_RUN] = true,   [CTL_FORCE] = true,  [CTL_YES] = true};
+        [CTL_SOURCE_DB] = true, [CTL_PREFIX] = true,    [CTL_PRUNE] = true,
+        [CTL_DRY_RUN] = true,   [CTL_FORCE] = true,     [CTL_YES] = true,
+        [CTL_OVERWRITE] = true, [CTL_KEEP_NEWER] = true};
     for (enum ctl_option option = 0; option < CTL_OPTION_COUNT; option++) {
         if (!ctl_is_given(args, option) || owners[option] == source || is_common[option] ||
             (option == CTL_FOLLOW && source == CTL_IMPORT_BACKUP))

@@ -41,6 +41,7 @@ struct input {
     struct buf functions;    /* as in rdb_file.functions */
     struct buf module_data;  /* likewise */
     struct target target;
+    struct guard guard;
     struct copy copy;
     struct rdb_file file;   /* The state of the walk. */
     struct rdb_entry entry; /* Its last key. */
@@ -394,9 +395,16 @@ static void import_keys(struct input *source)
     copy->prunes = import->prunes;
     copy->needs_key = ctl_import_has_prefix(import) ||
                       (import->prunes && import->only_database >= 0);
-    copy->skips_equal = target_claim(&source->target);
+    source->guard.target = &source->target;
+    copy->skips_equal = guard_claim(&source->guard, import->prunes);
     ctl_import_note_resume(import, copy->skips_equal);
-    if (!copy_check_room(copy) || !target_commit(&source->target, NULL)) return;
+    if (!copy_check_room(copy)) return;
+    if ((source->guard.is_repeat || copy_doubt(copy) != NULL) &&
+        !copy_rehearse(copy, copy_doubt(copy)))
+        return;
+
+    if (!target_commit(&source->target, NULL)) return;
+    guard_begin(&source->guard, 0);
     copy_libraries(source);
     copy_indexes(source);
     copy_keys(copy);

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "client/kvctl/copy/target.h"
+#include "client/kvctl/copy/guard.h"
 #include "node/scripting/cache/scripts.h"
 
 void ctl_import_add_library(struct buf *libraries, struct slice name, struct slice code)
@@ -97,6 +97,7 @@ static void delete_imported(struct ctl_import *import, struct slice libraries, b
     }
     for (struct reader in = reader_of(buf_slice(&names)); in.at != in.end;) {
         const struct slice name = reader_sized(&in);
+        if (!guard_may_change_library(import->target->guard, name)) continue;
         const char *error = execute(import, TARGET_COMMAND("FUNCTION", slice_text("DELETE"), name),
                                     why);
         if (error == NULL || strstr(error, "Library not found") != NULL) {
@@ -139,6 +140,7 @@ static void load_all(struct ctl_import *import, struct slice libraries, struct b
          in.at != in.end && ctl_import_is_running(import);) {
         const struct slice name = reader_sized(&in);
         const struct slice code = reader_sized(&in);
+        if (!guard_may_change_library(import->target->guard, name)) continue;
         const char *why = load(import, name, code, text);
         if (why == NULL) {
             import->library_count++;
@@ -165,11 +167,14 @@ void ctl_import_libraries(struct ctl_import *import, struct slice libraries)
     if (!import->has_libraries || ctl_import_has_prefix(import) ||
         !target_commit(import->target, NULL))
         return;
+    (void)guard_read_libraries(import->target->guard, &libraries, false); /* Each write asks. */
     if (prunes) adopt_all(import);
     delete_imported(import, libraries, false);
     load_all(import, libraries, &failed);
     if (failed.size > 0) delete_imported(import, buf_slice(&failed), true);
     load_all(import, buf_slice(&failed), NULL);
+    (void)guard_read_libraries(import->target->guard, &libraries, false);
+    (void)target_commit(import->target, NULL); /* That stores their fingerprints. */
     buf_close(&failed);
 }
 

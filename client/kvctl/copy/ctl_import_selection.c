@@ -41,7 +41,7 @@ bool ctl_import_parse(struct ctl_import *import, const struct ctl_args *args)
     import->prunes = ctl_is_given(args, CTL_PRUNE);
     import->is_dry_run = ctl_is_given(args, CTL_DRY_RUN);
     import->is_forced = ctl_is_given(args, CTL_FORCE);
-    import->is_confirmed = ctl_is_given(args, CTL_YES);
+    import->accepts_losses = import->is_confirmed = ctl_is_given(args, CTL_YES);
 
     if (ctl_is_given(args, CTL_KEEP_NEWER)) import->choice = CONFLICT_KEEP_NEWER;
     if (ctl_is_given(args, CTL_OVERWRITE)) import->choice = CONFLICT_OVERWRITE;

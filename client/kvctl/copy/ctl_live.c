@@ -18,6 +18,7 @@
 #define PROBED_COUNT_MAX 1024u /* databases */
 /* A key takes at most this many times its size in Redis, apart from large sets of small integers. */
 #define EXPANSION_MAX 8
+#define SERVER_NOTE "server"
 #define PAGE_COUNT "1000"
 #define CHANGED_SIZE_DUE (16u * MIB) /* A walk pauses at this size of changed keys. */
 
@@ -31,7 +32,7 @@ static void process_page(struct ctl_live *live, struct ctl_keyset *page, enum ct
     char size[CTL_SIZE_TEXT];
     live->walked_count += page->count;
     ctl_live_process(live, page, mode);
-    if (live->changed.size > CHANGED_SIZE_DUE)
+    if (live->changed.size > CHANGED_SIZE_DUE && !live->guard.is_rehearsal)
         ctl_live_process(live, &live->changed, CTL_LIVE_COPY);
     if (live->is_verifying && ctl_now_ms() - live->inspected_ms >= INSPECT_MS)
         ctl_live_catch_up(live);
@@ -218,6 +219,16 @@ static void await_idle(struct ctl_live *live)
 
 /* ---- the verification ------------------------------------------------------------------------ */
 
+static void count_difference(void *context, uint64_t database, struct slice key)
+{
+    struct ctl_live *live = context;
+    if (guard_keeps(&live->guard, database, key) || !ctl_live_is_healthy(live)) return;
+    live->difference_count++;
+    if (live->reports_differences)
+        verifier_report(live->import, &(struct verifier_key){.database = database, .key = key},
+                        live->difference_count);
+}
+
 /* Runs one verification pass. Returns true if the cluster matches the source. */
 static bool verify(struct ctl_live *live)
 {
@@ -230,12 +241,15 @@ static bool verify(struct ctl_live *live)
     live->difference_count = 0;
     live->reports_differences = is_last;
     live->is_verifying = true;
+    if (ctl_live_commit(live)) receipt_prepare(&live->guard.receipt);
     walk(live, CTL_LIVE_COMPARE);
+    if (live->walked_count == 0) ctl_live_catch_up(live); /* A flush must not go unconfirmed. */
     prune(live);
     live->is_verifying = false;
     ctl_live_copy_libraries(live);
     ctl_live_copy_indexes(live);
     run_round(live);
+    ctl_keyset_drain(&live->differing, count_difference, live);
     if (is_last && live->gap != NULL) fail_as_busy(live);
     if (!ctl_live_is_healthy(live)) return false;
     const bool was_written = live->write_count != write_count;
@@ -341,7 +355,8 @@ static void claim(struct ctl_live *live)
 {
     char ledger[TARGET_NAME_SIZE];
     struct ctl_import *import = live->import;
-    ctl_import_note_resume(import, target_claim(&live->target));
+    live->guard = (struct guard){.target = &live->target, .remembers = true, .persists = true};
+    ctl_import_note_resume(import, guard_claim(&live->guard, import->prunes));
     live->saved = live->target.checkpoint;
     for (uint32_t i = 0; i < SPACE_DATABASES && import->is_resumed; i++) {
         if ((live->target.databases >> i & 1) == 0 ||
@@ -358,6 +373,7 @@ static void end(struct ctl_live *live, bool keeps_marker)
 {
     char ledger[TARGET_NAME_SIZE];
     struct target *target = &live->target;
+    if (target->batch.count > 0) (void)target_commit(target, NULL); /* A failure is sticky. */
     room_require_confirmed(&live->room);
     target_index_verify(target, &live->import->indexes);
     if (keeps_marker) {
@@ -372,25 +388,78 @@ static void end(struct ctl_live *live, bool keeps_marker)
     ctl_import_finish(live->import);
 }
 
+/* ---- what a run would destroy ---------------------------------------------------------------- */
+
+static uint64_t server_of(const struct ctl_live *live)
+{
+    return live->run_id & RECEIPT_NUMBER_MASK;
+}
+
+static void rehearse_deletions(void *context)
+{
+    struct ctl_live *live = context;
+    const bool tolerates_moved = live->tolerates_moved;
+    (live->import->prunes ? prune_selection : prune)(live);
+    live->tolerates_moved = tolerates_moved;
+    live->moved_count = 0;
+}
+
+static void rehearse_copy(void *context)
+{
+    walk(context, CTL_LIVE_COMPARE);
+    rehearse_deletions(context);
+}
+
+/* A restarted server may have lost its keys, or have loaded older values. Returns true if that was confirmed. */
+static bool begin(struct ctl_live *live)
+{
+    struct guard *guard = &live->guard;
+    const uint64_t noted = guard_get_note(guard, SERVER_NOTE);
+    const uint64_t previous = noted != 0 ? noted : guard->receipt.note;
+    const bool has_restarted = previous != 0 && previous != server_of(live);
+    /* Without fingerprints, the keys that clients have deleted would return before a conflict is found. */
+    if (has_restarted || (guard->is_repeat && (noted == 0 || !guard->receipt.exists)))
+        (void)guard_rehearse(guard, rehearse_copy, live,
+                             has_restarted ? "has restarted since the last run" : NULL);
+    if (!ctl_live_is_healthy(live)) return false;
+    guard_begin(guard, server_of(live));
+    guard_set_note(guard, SERVER_NOTE, server_of(live));
+    return has_restarted;
+}
+
+/* Copies all keys, and deletes those that the source lacks. */
+static void copy_all(struct ctl_live *live, bool has_gap, bool is_confirmed)
+{
+    struct ctl_import *import = live->import;
+    const bool deletes = has_gap || import->prunes;
+    if (!deletes) ctl_live_copy_libraries(live);
+    ctl_live_copy_indexes(live);
+    walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
+    if (!deletes) return;
+
+    if (live->walked_count == 0 && ctl_live_is_healthy(live)) {
+        if (import->prunes && import->copied_count == 0 && !ctl_import_selects_all(import))
+            ctl_import_reject_selection(import);
+        if (!is_confirmed) (void)guard_rehearse(&live->guard, rehearse_deletions, live, "is empty");
+    }
+    ctl_live_copy_libraries(live);
+    if (has_gap) prune_after_gap(live);
+    if (import->prunes) prune_selection(live);
+}
+
 static void run(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     uint32_t failure_count = 0;
     live->tolerates_moved = import->is_resumed;
+    bool is_confirmed = begin(live);
     for (bool has_gap = import->is_resumed; ctl_live_is_healthy(live); has_gap = true) {
         ctl_keyset_close(&live->changed);
         if (live->listens) ctl_live_listen(live);
         /* Earlier events are not gaps, because a walk follows. */
         live->counters = ctl_live_read_counters(live);
-        ctl_live_copy_libraries(live);
-        ctl_live_copy_indexes(live);
-        walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
-        if (import->prunes && live->walked_count == 0 && import->copied_count == 0 &&
-            !ctl_import_selects_all(import) && ctl_live_is_healthy(live))
-            ctl_import_reject_selection(import);
-        if (has_gap) prune_after_gap(live);
-        if (import->prunes) prune_selection(live);
-        live->tolerates_moved = false;
+        copy_all(live, has_gap, is_confirmed);
+        live->tolerates_moved = is_confirmed = false;
         if (import->is_dry_run) break;
         const bool follows = ctl_live_is_healthy(live) && live->listens &&
                              !ctl_import_is_signalled();
@@ -399,6 +468,7 @@ static void run(struct ctl_live *live)
         if (ctl_live_is_healthy(live)) {
             ctl_note(import->ctl, &import->progress, "verified: %" PRIu64 " keys are equal",
                      import->verified_count);
+            guard_renew_receipt(&live->guard, server_of(live));
             return;
         }
         if (failure_count == FAILURES_MAX) break;
@@ -456,6 +526,7 @@ void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
     if (is_open) {
         claim(&live);
         check_room(&live);
+        ctl_live_compare_settings(import, &live.data, live.configures);
         import->on_exchange = ctl_live_read_events;
         import->context = &live;
         run(&live);

@@ -10,10 +10,12 @@
  *
  * Notifications only keep the copy close to the source, because some writes produce none. Success depends on
  * verification alone. A pass compares every source key with the cluster, looks up every ledger key in the source, and
- * repairs the differences. The import succeeds after a pass that found no difference and observed no write. */
+ * repairs the differences, except those that a client of the cluster has made (guard.h). The import succeeds after a
+ * pass that found no difference and observed no write. */
 #ifndef KV_KVCTL_COPY_CTL_LIVE_H
 #define KV_KVCTL_COPY_CTL_LIVE_H
 
+#include "client/kvctl/copy/guard.h"
 #include "client/kvctl/copy/room.h"
 
 #define CTL_NO_WORD ((struct slice){0})
@@ -44,6 +46,7 @@ struct ctl_live {
     struct ctl_redis_url url;
     struct ctl_redis data, events;
     struct target target;
+    struct guard guard;
     struct verifier verifier; /* Only its settings are used. */
     struct room room;
     uint32_t ledgers; /* A bit for each database of the cluster that may have one. */
@@ -80,7 +83,8 @@ struct ctl_live {
     uint32_t pass_count; /* verification passes, including the current one */
     bool is_verifying;
     bool reports_differences;
-    uint64_t difference_count; /* in this pass */
+    struct ctl_keyset differing; /* in this pass, by the cluster's databases */
+    uint64_t difference_count;   /* those that are not conflicts */
 };
 
 /* ---- ctl_live_source.c ----------------------------------------------------------------------- */
@@ -108,6 +112,10 @@ struct slice ctl_live_next_database(struct slice *info);
 /* Returns false if the key was already in the set. */
 bool ctl_keyset_add(struct ctl_keyset *names, uint64_t database, struct slice key);
 void ctl_keyset_add_all(struct ctl_keyset *names, const struct ctl_keyset *others);
+/* Empties the set, and calls @visit for each key, which may add it again. */
+void ctl_keyset_drain(struct ctl_keyset *names,
+                      void (*visit)(void *context, uint64_t database, struct slice key),
+                      void *context);
 void ctl_keyset_close(struct ctl_keyset *names);
 
 /* Whether the import and both connections are healthy and there is no gap. */
@@ -133,6 +141,12 @@ void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_
 /* These copy the server's current function libraries and search indexes to the cluster. */
 void ctl_live_copy_libraries(struct ctl_live *live);
 void ctl_live_copy_indexes(struct ctl_live *live);
+
+/* ---- ctl_live_settings.c --------------------------------------------------------------------- */
+
+/* Warns of settings that differ between the cluster and @redis, which is the target of an export. */
+void ctl_live_compare_settings(struct ctl_import *import, struct ctl_redis *redis,
+                               bool reads_config);
 
 /* ---- ctl_live_listen.c ----------------------------------------------------------------------- */
 

@@ -71,6 +71,29 @@ void ctl_keyset_add_all(struct ctl_keyset *names, const struct ctl_keyset *other
     twalk_r(others->root, add_node, names);
 }
 
+struct visitor {
+    void (*visit)(void *context, uint64_t database, struct slice key);
+    void *context;
+};
+
+static void visit_node(const void *node, VISIT visit, void *context)
+{
+    const struct name *name = *(struct name *const *)node;
+    const struct visitor *visitor = context;
+    if (visit == postorder || visit == leaf)
+        visitor->visit(visitor->context, name->database, name->key);
+}
+
+void ctl_keyset_drain(struct ctl_keyset *names,
+                      void (*visit)(void *context, uint64_t database, struct slice key),
+                      void *context)
+{
+    struct ctl_keyset pending = *names;
+    *names = (struct ctl_keyset){0};
+    twalk_r(pending.root, visit_node, &(struct visitor){visit, context});
+    ctl_keyset_close(&pending);
+}
+
 void ctl_keyset_close(struct ctl_keyset *names)
 {
     tdestroy(names->root, mem_free);
@@ -222,8 +245,7 @@ static void read_copies(struct batch *batch, uint32_t count, uint64_t size)
 static void report_difference(struct ctl_live *live, const struct verifier_key *copy)
 {
     if (!live->is_verifying || !ctl_live_is_healthy(live)) return;
-    live->difference_count++;
-    if (live->reports_differences) verifier_report(live->import, copy, live->difference_count);
+    (void)ctl_keyset_add(&live->differing, copy->database, copy->key);
 }
 
 static void delete_absent(struct batch *batch, uint32_t at)
@@ -249,6 +271,7 @@ static const char *copy_value(struct batch *batch, uint32_t at, const struct rdb
     if (batch->mode == CTL_LIVE_COPY) return target_put(&live->target, entry);
     const enum ctl_match match = verifier_match(&live->verifier, copy, entry, NULL);
     if (match == CTL_MATCH_EQUAL) {
+        guard_adopt(&live->guard, copy);
         ++*(live->is_verifying ? &live->import->verified_count : &live->import->same_count);
         return NULL;
     }
@@ -269,8 +292,9 @@ static void measure(struct ctl_live *live, const struct verifier_key *copy,
     const int64_t size = (int64_t)copy->key.size + LEDGER_OVERHEAD_SIZE;
     room_add_change(&live->room, &live->verifier, copy, entry);
     if (!verifier_exists(copy))
-        room_add_cost(&live->room, copy->database, ctl_live_ledger(live, ledger),
-                      (struct room_cost){size, size + LEDGER_OVERHEAD_MEMORY});
+        room_add_cost(
+            &live->room, copy->database, ctl_live_ledger(live, ledger),
+            (struct room_cost){size + FINGERPRINT_RECORD_SIZE, size + LEDGER_OVERHEAD_MEMORY});
 }
 
 /* @value is NULL if the key is absent, or if there is an @error. A key that changes between its replies is notified
@@ -421,18 +445,16 @@ static void run_batch(struct batch *batch)
     batch->size = 0;
 }
 
-static void visit_node(const void *node, VISIT visit, void *context)
+static void add_row(void *context, uint64_t database, struct slice key)
 {
-    const struct name *name = *(struct name *const *)node;
     struct batch *batch = context;
-    if (visit != postorder && visit != leaf) return;
-    if (name->database != batch->database || batch->count == BATCH_COUNT ||
+    if (database != batch->database || batch->count == BATCH_COUNT ||
         batch->size > TARGET_PIECE_SIZE) {
         run_batch(batch);
     }
-    batch->database = name->database;
-    batch->size += name->key.size;
-    batch->rows[batch->count++] = (struct row){.key = name->key};
+    batch->database = database;
+    batch->size += key.size;
+    batch->rows[batch->count++] = (struct row){.key = key};
 }
 
 void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_live_mode mode)
@@ -440,7 +462,7 @@ void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_
     struct batch batch = {.live = live, .mode = mode};
     struct ctl_keyset pending = *names;
     *names = (struct ctl_keyset){0};
-    twalk_r(pending.root, visit_node, &batch);
+    twalk_r(pending.root, visit_node, &(struct visitor){add_row, &batch});
     run_batch(&batch);
     ctl_keyset_close(&pending);
 }

@@ -78,7 +78,7 @@ static const char *check_source(const struct ctl_live *live, struct slice info)
         return "it is loading its data; retry when it has finished";
     if (live->run_id != 0 && live->run_id != hash_of(info, "run_id:")) {
         return "it has restarted, or another server has taken its address; make sure that it has "
-               "its data, since the import deletes what it has lost";
+               "its data, since resuming with --yes deletes what it has lost";
     }
     return field_equals(info, "\nrole:", "slave") ? check_replica(live, info) : NULL;
 }

@@ -1,6 +1,7 @@
 #include "client/kvctl/copy/mirror.h"
 
 #include <inttypes.h>
+#include <sys/stat.h>
 
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/ctl_util.h"
@@ -59,6 +60,7 @@ void mirror_close(struct mirror *mirror)
 {
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(mirror->corrupt[i]);
     buf_close(&mirror->indexes);
+    ctl_keyset_close(&mirror->unchecked);
     copy_close(&mirror->copy);
     encoder_close(&mirror->encoder);
     target_close(&mirror->target);
@@ -111,7 +113,7 @@ static bool open_source(struct mirror *mirror)
 }
 
 /* Rebuilds the state that a standby already has, if the archive still covers it. */
-static bool resume(struct mirror *mirror, const struct target_checkpoint *checkpoint)
+static bool load_checkpoint(struct mirror *mirror, const struct target_checkpoint *checkpoint)
 {
     char message[ERR_MESSAGE_SIZE];
     const uint64_t revision = revision_of(checkpoint->index, UINT16_MAX);
@@ -120,9 +122,10 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
                                        .wall_ms = is_sharded ? checkpoint->time_ms : 0};
     if (checkpoint->index > mirror->set->sources[0]->last_index ||
         point.wall_ms > mirror->set->cut.wall_ms) {
-        ctl_import_fail(
-            mirror->import, CTL_REFUSED, "source",
-            "the standby is ahead of this archive; give --prune to discard its newer data");
+        if (!mirror->import->prunes)
+            ctl_import_fail(
+                mirror->import, CTL_REFUSED, "source",
+                "the standby is ahead of this archive; give --prune to discard its newer data");
         return false;
     }
     mirror_unload(mirror);
@@ -139,9 +142,26 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
         return false;
     }
     mirror->shards[0]->dataset.offset_ms = checkpoint->offset_ms;
+    return true;
+}
+
+/* Finds out which keys the previous follower has written. Returns true if this one can continue from there. */
+static bool resume(struct mirror *mirror, const struct target_checkpoint *checkpoint)
+{
+    if (checkpoint->index == 0 || !load_checkpoint(mirror, checkpoint)) {
+        mirror_survey_standby(mirror);
+        return false;
+    }
+    mirror_assume_keys(mirror);
+    if (mirror->import->prunes || !mirror_is_ok(mirror)) {
+        mirror_unload(mirror);
+        return false;
+    }
+
+    mirror_begin_writing(mirror);
     mirror->has_stale_expiries = true;
     mirror->import->is_resumed = true;
-    mirror->import->revision = revision;
+    mirror->import->revision = revision_of(checkpoint->index, UINT16_MAX);
     mirror->import->time_ms = checkpoint->time_ms;
     mirror_assume_indexes(mirror);
     mirror_copy_indexes(mirror, true);
@@ -157,10 +177,10 @@ static void synchronize(struct mirror *mirror, bool is_first)
     struct target *target = &mirror->target;
     struct copy *copy = &mirror->copy;
     if (mirror->is_standby) target->standby.state = STANDBY_LOADING;
-    const bool has_marker = target_claim(target);
+    const bool has_marker = mirror_claim(mirror, is_first);
     const struct target_checkpoint checkpoint = target->checkpoint;
     /* Only a one-time import shares the selected keys with other data. */
-    copy->is_exclusive = mirror->follows || !target->is_cluster;
+    copy->is_exclusive = mirror->guard.is_exclusive;
     copy->prunes = (import->prunes && is_first) || (copy->is_exclusive && has_marker);
     copy->skips_equal = has_marker || (copy->is_exclusive && copy->prunes);
     /* A follower may wait for its first key. */
@@ -175,11 +195,12 @@ static void synchronize(struct mirror *mirror, bool is_first)
         if (!mirror_is_ok(mirror)) return;
         /* The previous follower may have advanced beyond the end that was read before it was fenced off. */
         mirror_unload(mirror);
-        if (!open_source(mirror) ||
-            (!import->prunes && checkpoint.index != 0 && resume(mirror, &checkpoint)))
+        if (!open_source(mirror) || (!mirror->replaces_target && resume(mirror, &checkpoint)))
             return;
     }
-    if (mirror_load(mirror) && mirror_find_corrupt(mirror)) mirror_copy(mirror);
+    /* A previous export, too, may have advanced beyond the snapshot that is open. */
+    if (is_first && import->is_export && has_marker) mirror_unload(mirror);
+    if (mirror_load(mirror) && mirror_find_corrupt(mirror)) mirror_copy(mirror, is_first);
 }
 
 /* Returns true if all keys must be copied again. */
@@ -301,13 +322,16 @@ void mirror_run(struct mirror *mirror)
     if (import->exit != CTL_DONE || !target_open(target)) return;
     mirror->encoder.version = target->version;
     target->standby.cluster_id = cluster_id;
+    if (import->is_export) ctl_live_compare_settings(import, &target->redis, true);
     synchronize(mirror, true);
+    if (import->is_dry_run) guard_require_choice(&mirror->guard);
     if (import->is_dry_run) return;
     while (mirror->follows && mirror_is_ok(mirror) && follow(mirror)) synchronize(mirror, false);
     if (!target->is_cluster && mirror_is_ok(mirror)) finish_export(mirror);
     if (is_standby && mirror_is_ok(mirror)) mirror_finish_standby(mirror);
     if (!mirror->copy.is_exclusive && mirror_is_ok(mirror)) mirror_verify(mirror);
     (void)mirror_is_ok(mirror); /* That reports an error of the source. */
+    if (import->is_export) mirror_record_export(mirror);
     target_finish(target, is_standby);
     if (is_standby) mirror_record_exit(mirror);
     if (is_standby && import->exit == CTL_DONE)
@@ -320,9 +344,18 @@ void mirror_import(struct ctl_import *import, const struct ctl_args *args, const
                    struct slice consumed)
 {
     struct mirror mirror;
+    struct stat status;
     if (!ctl_import_accepts(import, args, CTL_IMPORT_BACKUP)) return;
     mirror_init(&mirror, import, args);
     mirror.target.is_cluster = true;
+    mirror.is_archive = object_store_is_url(location) ||
+                        (stat(location, &status) == 0 && S_ISDIR(status.st_mode));
+    const struct kv_bytes point = args->options[ctl_is_given(args, CTL_AT) ? CTL_AT : CTL_REV];
+    if (point.size > 0) mirror.point_hash = hash64(point.data, point.size);
+    if (mirror.follows && import->choice == CONFLICT_KEEP_NEWER)
+        ctl_import_fail(
+            import, CTL_USAGE, "usage",
+            "a standby must equal its primary, so --follow cannot be combined with --keep-newer");
     if (mirror.follows && !object_store_is_url(location))
         ctl_import_fail(import, CTL_USAGE, "usage", "--follow needs an archive, not a backup file");
     if (mirror.follows &&

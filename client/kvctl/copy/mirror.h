@@ -7,6 +7,7 @@
 #include "client/kvctl/backup/replay.h"
 #include "client/kvctl/backup/source_set.h"
 #include "client/kvctl/copy/copy.h"
+#include "client/kvctl/copy/ctl_live.h"
 #include "client/kvctl/copy/encoder.h"
 #include "client/kvctl/copy/journal.h"
 
@@ -60,6 +61,15 @@ struct mirror {
     uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
     struct buf indexes;      /* The selected search indexes last sent (index_list.h). */
     uint64_t write_count;    /* Changes by clients that were forwarded. */
+
+    struct guard guard;
+    bool is_archive;
+    uint64_t point_hash;         /* Of --at and --rev as they were given. */
+    bool replaces_target;        /* --prune has made all of the target's keys kvctl's own. */
+    struct ctl_keyset unchecked; /* Patched keys whose fingerprints are still to be computed. */
+    int64_t checked_ms;          /* Until then, the budget for that is used up; monotonic. */
+    uint64_t token_floor;        /* The standby's fencing tokens are above this. */
+    int64_t token_retry_ms;
 };
 
 /* ---- mirror_source.c: the source's state ----------------------------------------------------- */
@@ -113,6 +123,8 @@ struct mirror_walk {
 };
 /* Also points the encoder at the key's shard. */
 bool mirror_next(struct mirror_walk *walk);
+bool mirror_find(struct mirror *mirror, uint32_t database, struct slice key,
+                 struct dataset_item *item);
 /* Encodes a key of the source's @database. */
 enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,
                                   const struct dataset_item *item, struct rdb_entry *entry);
@@ -122,13 +134,36 @@ bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_i
 void mirror_init_copy(struct mirror *mirror);
 /* With @prunes, this deletes what the source lacks. */
 void mirror_copy_libraries(struct mirror *mirror, bool prunes);
-/* Makes the target equal to the dataset, if there is room. */
-void mirror_copy(struct mirror *mirror);
+/* Reports each of the target's libraries as a conflict unless the dataset has it. */
+void mirror_check_libraries(struct mirror *mirror);
+/* Makes the target equal to the dataset, if there is room. @is_first: kvctl has only just started. */
+void mirror_copy(struct mirror *mirror, bool is_first);
 /* Gives the target the expiry times that follow from the source's current clock offsets. */
 void mirror_update_expiries(struct mirror *mirror);
 /* These consider only the selected keys. */
 void mirror_require_empty(struct mirror *mirror);
 void mirror_verify(struct mirror *mirror);
+
+/* ---- mirror_guard.c, mirror_tokens.c: writes of clients, and fencing ------------------------- */
+
+/* Like guard_claim(). Fails the import if the standby is fenced. */
+bool mirror_claim(struct mirror *mirror, bool is_first);
+/* For a restarted follower. The first takes the loaded state for what it has written, and fails the import if a client
+ * has written since. The second is for an archive that lacks that state, and relies on revisions. */
+void mirror_assume_keys(struct mirror *mirror);
+void mirror_survey_standby(struct mirror *mirror);
+/* Call once nothing stands in the way of a copy, or of resuming. */
+void mirror_begin_writing(struct mirror *mirror);
+void mirror_raise_tokens(struct mirror *mirror);
+/* These take the source's @database. The second is for a key that may have expired before its patch arrived. */
+void mirror_announce_patch(struct mirror *mirror, uint32_t database,
+                           const struct dataset_item *item);
+void mirror_forget_key(struct mirror *mirror, uint32_t database, struct slice key);
+/* Call when the target equals the dataset. */
+void mirror_refresh_fingerprints(struct mirror *mirror);
+/* Call after a flush or the last write of a standby, and after the verification of an export. */
+void mirror_renew_receipt(struct mirror *mirror);
+void mirror_record_export(struct mirror *mirror);
 
 /* ---- mirror_index.c: search indexes ---------------------------------------------------------- */
 

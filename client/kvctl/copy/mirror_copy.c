@@ -111,8 +111,8 @@ static void walk_keys(struct copy *copy, const char *activity)
     }
 }
 
-static bool find_key(struct mirror *mirror, uint32_t database, struct slice key,
-                     struct dataset_item *item)
+bool mirror_find(struct mirror *mirror, uint32_t database, struct slice key,
+                 struct dataset_item *item)
 {
     struct dataset *dataset = &mirror_owner(mirror, database, key)->dataset;
     return key.size > 0 && key.size <= KEY_SIZE_MAX && !reserved_key(key) &&
@@ -125,7 +125,7 @@ static bool load_key(struct copy *copy, const struct verifier_key *key, struct r
     struct mirror *mirror = LIST_ITEM(copy, struct mirror, copy);
     const uint32_t database = (uint32_t)ctl_import_source(mirror->import, key->database);
     struct dataset_item item;
-    if (find_key(mirror, database, key->key, &item))
+    if (mirror_find(mirror, database, key->key, &item))
         return load_item(mirror, database, &item, entry);
     (void)mirror_is_ok(mirror); /* That reports the error. */
     return false;
@@ -136,7 +136,7 @@ static bool has_key(struct copy *copy, uint64_t database, struct slice key)
 {
     struct mirror *mirror = LIST_ITEM(copy, struct mirror, copy);
     struct dataset_item item;
-    return find_key(mirror, (uint32_t)ctl_import_source(mirror->import, database), key, &item) ||
+    return mirror_find(mirror, (uint32_t)ctl_import_source(mirror->import, database), key, &item) ||
            !mirror_is_ok(mirror);
 }
 
@@ -173,23 +173,63 @@ static uint64_t digest_target_libraries(struct mirror *mirror)
         target_call(&mirror->target, 0, TARGET_COMMAND("FUNCTION", slice_text("DUMP")))->text);
 }
 
+/* Lists the libraries in @stored, a result of dataset_libraries(), and passes them to guard_read_libraries(). */
+static uint64_t read_libraries(struct mirror *mirror, struct slice stored, bool prunes)
+{
+    struct rdb_functions functions = {.in = rdb_input_of(NULL, stored)};
+    struct buf list = {0};
+    for (struct slice code; rdb_function_next(&functions, &mirror->import->room, &code);)
+        ctl_import_add_library(&list, rdb_function_name(code), code);
+    const struct slice source = buf_slice(&list);
+    const uint64_t conflict_count = guard_read_libraries(&mirror->guard, &source, prunes);
+    buf_close(&list);
+    return conflict_count;
+}
+
+void mirror_check_libraries(struct mirror *mirror)
+{
+    struct buf stored = {0};
+    if (!ctl_import_selects_all(mirror->import)) return;
+    (void)dataset_libraries(&mirror->shards[0]->dataset, &stored);
+    (void)read_libraries(mirror, buf_slice(&stored), true); /* The guard counts the conflicts. */
+    buf_close(&stored);
+}
+
+static void restore_libraries(struct mirror *mirror, struct slice stored, bool prunes)
+{
+    struct rdb_functions functions = {.in = rdb_input_of(NULL, stored)};
+    struct buf payload = {0};
+    const bool flushes = read_libraries(mirror, stored, prunes) == 0 && prunes;
+    const uint8_t *begin = functions.in.at;
+    for (struct slice code; rdb_function_next(&functions, &mirror->import->room, &code);
+         begin = functions.in.at) {
+        if (guard_may_change_library(&mirror->guard, rdb_function_name(code)))
+            buf_append(&payload, begin, (uint64_t)(functions.in.at - begin));
+    }
+    rdb_function_seal(&payload);
+
+    if (mirror->guard.is_exclusive) guard_require_choice(&mirror->guard);
+    (void)target_call(&mirror->target, 0,
+                      TARGET_COMMAND("FUNCTION", slice_text("RESTORE"), buf_slice(&payload),
+                                     slice_text(flushes ? "FLUSH" : "REPLACE")));
+    (void)read_libraries(mirror, stored, false); /* That records the new ones. */
+    buf_close(&payload);
+}
+
 void mirror_copy_libraries(struct mirror *mirror, bool prunes)
 {
-    struct buf payload = {0};
+    struct buf stored = {0};
     if (!ctl_import_selects_all(mirror->import)) return;
-    const uint64_t count = dataset_libraries(&mirror->shards[0]->dataset, &payload);
-    rdb_function_seal(&payload);
-    const uint64_t hash = hash64(payload.data, payload.size);
+    const uint64_t count = dataset_libraries(&mirror->shards[0]->dataset, &stored);
+    const uint64_t hash = count > 0 ? hash64(stored.data, stored.size) : 1;
     if (mirror_is_ok(mirror) && hash != mirror->libraries_hash && (prunes || count > 0) &&
         !mirror->import->is_dry_run) {
-        (void)target_call(&mirror->target, 0,
-                          TARGET_COMMAND("FUNCTION", slice_text("RESTORE"), buf_slice(&payload),
-                                         slice_text(prunes ? "FLUSH" : "REPLACE")));
+        restore_libraries(mirror, buf_slice(&stored), prunes);
         mirror->write_count++;
     }
     mirror->libraries_hash = hash;
     mirror->import->library_count = count;
-    buf_close(&payload);
+    buf_close(&stored);
 }
 
 /* ---- the whole selection --------------------------------------------------------------------- */
@@ -204,10 +244,23 @@ static void adopt_offsets(struct mirror *mirror)
     mirror->has_stale_expiries = false;
 }
 
-void mirror_copy(struct mirror *mirror)
+/* Returns false if the copy would destroy data. */
+static bool rehearse(struct mirror *mirror, bool is_first)
+{
+    struct copy *copy = &mirror->copy;
+    const bool may_conflict = copy->is_exclusive ? copy->prunes && !mirror->replaces_target
+                                                 : mirror->guard.is_repeat;
+    const char *doubt = is_first ? copy_doubt(copy) : NULL;
+    if (copy->is_exclusive && may_conflict &&
+        mirror_checkpoint(mirror).index < mirror->target.checkpoint.index)
+        doubt = "is behind the target, so it was restored or created again";
+    return (!may_conflict && doubt == NULL) || copy_rehearse(copy, doubt);
+}
+
+void mirror_copy(struct mirror *mirror, bool is_first)
 {
     adopt_offsets(mirror);
-    if (!copy_check_room(&mirror->copy)) return;
+    if (!copy_check_room(&mirror->copy) || !rehearse(mirror, is_first)) return;
     mirror->import->copy_count++;
     mirror->libraries_hash = 0;
     if (mirror->is_standby) {
@@ -215,6 +268,7 @@ void mirror_copy(struct mirror *mirror)
         mirror_oust_followers(mirror);
     }
     if (!target_commit(&mirror->target, &(struct target_checkpoint){0})) return;
+    mirror_begin_writing(mirror);
     mirror_copy_libraries(mirror, mirror->copy.prunes);
     mirror_copy_indexes(mirror, mirror->copy.prunes);
     copy_keys(&mirror->copy);
@@ -253,9 +307,10 @@ void mirror_require_empty(struct mirror *mirror)
 static const char *repair_advice(const struct mirror *mirror)
 {
     if (!mirror->copy.is_exclusive) return COPY_BUG_ADVICE;
-    return mirror->target.is_cluster ? "stop eviction and other writers on the standby, and run "
-                                       "the command once with --prune"
-                                     : "stop other writers to the target and run the command again";
+    return mirror->target.is_cluster
+               ? "stop eviction and other writers on the standby, and run "
+                 "the command once with --prune --overwrite"
+               : "stop other writers to the target, and run the command again with --overwrite";
 }
 
 void mirror_verify(struct mirror *mirror)
@@ -265,7 +320,10 @@ void mirror_verify(struct mirror *mirror)
     const uint64_t now_ms = target_now_ms(&mirror->target);
     /* The dataset omits what has expired by its own clock. */
     mirror->copy.verifier.margin_ms = first->now_ms > now_ms ? first->now_ms - now_ms : 0;
+    const bool renews = mirror->guard.remembers && !mirror->guard.is_exclusive;
+    if (renews) receipt_prepare(&mirror->guard.receipt);
     copy_verify(&mirror->copy, repair_advice(mirror));
+    if (renews) guard_renew_receipt(&mirror->guard, 0);
     if (mirror->copy.is_exclusive && mirror_is_ok(mirror) && !mirror_has_same_indexes(mirror))
         ctl_import_fail(mirror->import, CTL_REFUSED, "differs",
                         "the target's search indexes differ from the source's; %s",

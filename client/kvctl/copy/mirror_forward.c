@@ -38,8 +38,10 @@ static void forward_flushes(struct mirror *mirror)
         if (ctl_import_has_prefix(mirror->import) || shards != mirror->owners->shards[database])
             target_diverge(target, "the source has flushed database %u", database);
         target_begin_flush(target);
-        if (target_use(target, number))
+        if (target_use(target, number)) {
+            guard_announce_database(&mirror->guard, GUARD_FLUSH, 0);
             target_add(target, TARGET_COMMAND("FLUSHDB", slice_text("ASYNC")));
+        }
         mirror->write_count++;
     }
 }
@@ -60,9 +62,11 @@ static void forward_swaps(struct mirror *mirror, const struct mirror_shard *shar
             return;
         }
         target_begin_flush(target);
-        if (target_use(target, (uint64_t)(other - table)))
+        if (target_use(target, (uint64_t)(other - table))) {
+            guard_announce_database(&mirror->guard, GUARD_SWAP, database);
             target_add(target, TARGET_COMMAND("SWAPDB", TARGET_NUMBER(database),
                                               TARGET_NUMBER(other - table)));
+        }
         *other = table[database];
         table[database] = wanted[database];
     }
@@ -109,7 +113,9 @@ static uint64_t forward_keys(struct mirror *mirror, struct mirror_shard *shard, 
                 continue;
             const bool exists = dataset_find(&shard->dataset, space_of_keys(stored), key, &item);
             mirror->write_count += before.is_written;
+            if (is_repair) mirror_forget_key(mirror, database, key);
             if (exists && !may_be_gone && try_patch(mirror, shard, stored, &item, &before)) {
+                mirror_announce_patch(mirror, database, &item);
                 if (before.expiry_ms != 0 && before.expiry_ms < deadline_ms)
                     deadline_ms = before.expiry_ms;
             } else if (!exists || (mirror_require_intact(mirror, database, &item) &&
@@ -140,6 +146,7 @@ void mirror_forward(struct mirror *mirror)
     }
     for (uint32_t i = 0; i < count; i++)
         mirror->has_stale_expiries |= has_clock_changed(&shards[i]->dataset);
+    mirror_raise_tokens(mirror);
     forward_flushes(mirror);
     for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
     if (count > 0 && shards[0]->journal.has_definition_change) {
@@ -150,7 +157,9 @@ void mirror_forward(struct mirror *mirror)
         const uint64_t expiry_ms = forward_keys(mirror, shards[i], false);
         if (expiry_ms < deadline_ms) deadline_ms = expiry_ms;
     }
+    const bool may_delete_receipt = mirror->is_standby && mirror->target.has_flush;
     mirror_commit(mirror);
+    if (may_delete_receipt && mirror->import->prunes) mirror_renew_receipt(mirror);
     if (target_now_ms(&mirror->target) + CLOCK_ERROR_MS >= deadline_ms) {
         for (uint32_t i = 0; i < count; i++)
             (void)forward_keys(mirror, shards[i], true); /* This pass patches nothing. */
@@ -158,4 +167,5 @@ void mirror_forward(struct mirror *mirror)
     }
     for (uint32_t i = 0; i < count; i++) journal_reset(&shards[i]->journal);
     if (mirror->has_stale_expiries) mirror_update_expiries(mirror);
+    mirror_refresh_fingerprints(mirror);
 }

@@ -37,7 +37,8 @@ void mirror_fail_as(struct mirror *mirror, enum standby_state state)
 
 void mirror_record_exit(struct mirror *mirror)
 {
-    const enum standby_state state = mirror->status.exit_state;
+    const enum standby_state state = mirror->import->conflict_count > 0 ? STANDBY_FENCED
+                                                                        : mirror->status.exit_state;
     mirror->target.standby.state = mirror->import->exit == CTL_DONE ? STANDBY_FINISHED
                                    : state != STANDBY_NONE          ? state
                                                                     : STANDBY_FAILED;
@@ -269,6 +270,7 @@ void mirror_finish_standby(struct mirror *mirror)
              import->revision);
     mirror->target.standby.updated_ms = target_now_ms(&mirror->target);
     mirror->target.standby.lag_ms = lag_ms;
+    mirror_renew_receipt(mirror);
     mirror_set_state(mirror, STANDBY_VERIFYING);
     mirror_verify(mirror);
     if (text[0] == 0 || !mirror_is_ok(mirror)) return;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kvctl/copy/guard.h"
 #include "client/kvctl/ctl_util.h"
 #include "node/resp/slot.h"
 #include "node/types/score.h"
@@ -19,6 +20,7 @@
 #define ATOMIC_SIZE_MAX (512u * MIB)
 #define WATCH_COUNT 512u /* Keys of one WATCH. */
 #define RECLAIM_MS 5000  /* How long OOM is retried after deletions. */
+#define ABORTS_MAX 10u   /* Attempts that fail at WATCH before the timeout applies. */
 #define RECLAIM_RETRY_MS 50
 #define MARKER_SIZE_MAX ((int)CTL_IMPORT_TEXT_SIZE - 9)
 
@@ -191,7 +193,11 @@ static void watch_keys(struct target *target)
         target_select(target, database);
         resp_put_command(&target->redis.out, args, count);
     }
-    for (; reply_count > 0; reply_count--) (void)target_expect(target, "WATCH");
+    for (; reply_count > 0; reply_count--) {
+        const struct resp_node *reply = target_read(target);
+        if (!target->may_be_unreadable || !target_is_denied(reply))
+            (void)ctl_redis_check(&target->redis, reply, "WATCH");
+    }
 }
 
 /* Watches the key @args[1] if the user may, and returns the reply to the command @args. */
@@ -332,59 +338,111 @@ static void handle_rejection(struct target *target, const struct target_batch *b
                         "%s; fix that and run the command again", target->diverged);
 }
 
-/* Returns OUTCOME_ABORTED if the guard has failed. Unless the batch is executed, its commands are lost. */
+/* The attempts to execute one batch. */
+struct attempts {
+    struct target_batch *batch;
+    struct target_batch unmarked; /* Before the marker and the fingerprints were added. */
+    struct guard *guard;          /* NULL: the batch does not use it. */
+    bool needs_confirm, may_omit_marker, omits_marker, was_sent;
+    char next[CTL_IMPORT_TEXT_SIZE]; /* The marker after the batch. */
+    int64_t stale_ms, rejected_ms, aborted_ms;
+    uint32_t abort_count;
+};
+
+static enum outcome attempt(struct target *target, struct attempts *attempts)
+{
+    const uint64_t connection = target->connection_count;
+    if (attempts->guard != NULL) guard_watch(attempts->guard, attempts->abort_count);
+    enum outcome outcome = watch(target, attempts->batch, attempts->next, attempts->was_sent,
+                                 &attempts->stale_ms);
+    if (outcome == OUTCOME_DUE && attempts->needs_confirm && target->confirm != NULL &&
+        !target->confirm(target->context))
+        outcome = OUTCOME_ABORTED;
+    if (outcome == OUTCOME_DUE && attempts->guard != NULL &&
+        guard_check(attempts->guard, attempts->was_sent)) {
+        /* The next attempt no longer watches the dropped keys, which a client may keep writing. */
+        attempts->may_omit_marker = false;
+        outcome = OUTCOME_FAILED;
+    }
+
+    if (outcome == OUTCOME_DUE && connection == target->connection_count && target_is_ok(target)) {
+        attempts->was_sent = true;
+        return send_batch(target, attempts->batch);
+    }
+    if (target->redis.state == CTL_REDIS_OPEN && !target->is_pipelined) {
+        ctl_redis_put(&target->redis, "UNWATCH", (struct slice){0});
+        (void)target_expect(target, "UNWATCH");
+    }
+    return outcome;
+}
+
+/* Returns false if the caller of target_commit() must decide how to continue. */
+static bool handle_abort(struct target *target, struct attempts *attempts)
+{
+    const bool is_rejected = target->diverged[0] != 0;
+    if (is_rejected && target->is_full && attempts->may_omit_marker) {
+        attempts->may_omit_marker = attempts->was_sent = false;
+        attempts->omits_marker = true;
+        target->diverged[0] = 0;
+        attempts->batch->commands.size = attempts->unmarked.commands.size;
+        attempts->batch->count = attempts->unmarked.count;
+        memcpy(attempts->next, target->marker, sizeof attempts->next);
+    } else if (is_rejected) {
+        handle_rejection(target, attempts->batch, &attempts->rejected_ms);
+    } else if (attempts->needs_confirm) {
+        memcpy(target->in_doubt, attempts->next, sizeof attempts->next);
+        return false;
+    } else if (attempts->abort_count++ == 0) {
+        attempts->aborted_ms = ctl_now_ms();
+    } else if (attempts->abort_count > ABORTS_MAX &&
+               ctl_now_ms() - attempts->aborted_ms > target->import->timeout_ms) {
+        ctl_import_fail(target->import, CTL_REFUSED, "busy",
+                        "clients keep writing to the copied keys on the target; stop them");
+    }
+    return true;
+}
+
+/* A full target accepts deletions, but not the marker. They can be repeated, so they do not need it. */
+static bool may_omit_marker(const struct target *target, const struct target_batch *batch,
+                            const struct target_checkpoint *checkpoint)
+{
+    return batch->count == batch->delete_count + batch->select_count && checkpoint != NULL &&
+           checkpoint->time_ms == target->checkpoint.time_ms &&
+           checkpoint->index == target->checkpoint.index &&
+           checkpoint->has_events == target->checkpoint.has_events;
+}
+
+/* Returns OUTCOME_ABORTED if target_watch() has discarded the batch. Unless it is executed, its commands are lost. */
 static enum outcome execute(struct target *target, struct target_batch *batch,
                             const struct target_checkpoint *checkpoint)
 {
-    const struct target_batch unmarked = *batch;
-    const bool is_guarded = batch == &target->batch && target->watched.size > 0;
-    /* A full target accepts deletions, but not the marker. They can be repeated, so they do not need it. */
-    bool may_omit_marker = !is_guarded &&
-                           batch->count == batch->delete_count + batch->select_count &&
-                           checkpoint != NULL &&
-                           checkpoint->time_ms == target->checkpoint.time_ms &&
-                           checkpoint->index == target->checkpoint.index &&
-                           checkpoint->has_events == target->checkpoint.has_events;
-    char next[CTL_IMPORT_TEXT_SIZE];
-    enum outcome outcome = target->import->is_dry_run ? OUTCOME_EXECUTED : OUTCOME_FAILED;
-    int64_t lost_ms = 0;
-    int64_t stale_ms = 0;
-    int64_t rejected_ms = 0;
-    append_marker(target, batch, checkpoint, next);
-    for (bool was_sent = false; outcome != OUTCOME_EXECUTED && target_is_ok(target);) {
-        const uint64_t connection = target->connection_count;
-        outcome = watch(target, batch, next, was_sent, &stale_ms);
-        if (outcome == OUTCOME_DUE && is_guarded && target->confirm != NULL &&
-            !target->confirm(target->context))
-            outcome = OUTCOME_ABORTED;
-        if (outcome == OUTCOME_DUE && connection == target->connection_count &&
-            target_is_ok(target)) {
-            was_sent = true;
-            outcome = send_batch(target, batch);
-        } else if (target->redis.state == CTL_REDIS_OPEN && !target->is_pipelined) {
-            ctl_redis_put(&target->redis, "UNWATCH", (struct slice){0});
-            (void)target_expect(target, "UNWATCH");
-        }
-        const bool is_rejected = outcome == OUTCOME_ABORTED && target->diverged[0] != 0;
-        if (is_rejected && target->is_full && may_omit_marker) {
-            may_omit_marker = was_sent = false;
-            target->diverged[0] = 0;
-            batch->commands.size = unmarked.commands.size;
-            batch->count = unmarked.count;
-            memcpy(next, target->marker, sizeof next);
-        } else if (is_rejected) {
-            handle_rejection(target, batch, &rejected_ms);
-        } else if (outcome == OUTCOME_ABORTED && is_guarded) {
-            memcpy(target->in_doubt, next, sizeof next);
-            break;
-        }
+    const bool is_dry_run = target->import->is_dry_run;
+    struct guard *guard = batch == &target->batch ? target->guard : NULL;
+    struct attempts attempts = {.batch = batch,
+                                .unmarked = *batch,
+                                .guard = guard,
+                                .needs_confirm = batch == &target->batch &&
+                                                 target->watched.size > 0};
+    attempts.may_omit_marker = !attempts.needs_confirm &&
+                               may_omit_marker(target, batch, checkpoint);
+    if (guard != NULL) (checkpoint != NULL ? guard_log_queue : guard_log_queue_deletion)(guard);
+    append_marker(target, batch, checkpoint, attempts.next);
+
+    enum outcome outcome = is_dry_run ? OUTCOME_EXECUTED : OUTCOME_FAILED;
+    if (is_dry_run && guard != NULL) (void)guard_check(guard, false); /* Nothing is sent. */
+    for (int64_t lost_ms = 0; outcome != OUTCOME_EXECUTED && target_is_ok(target);) {
+        outcome = attempt(target, &attempts);
+        if (outcome == OUTCOME_ABORTED && !handle_abort(target, &attempts)) break;
         (void)target_retry(target, &lost_ms); /* The loop repeats the exchange. */
     }
-    if (outcome == OUTCOME_EXECUTED && !target->import->is_dry_run) {
-        memcpy(target->marker, next, sizeof next);
+
+    if (guard != NULL) guard_end_batch(guard, outcome == OUTCOME_EXECUTED);
+    if (outcome == OUTCOME_EXECUTED && !is_dry_run) {
+        memcpy(target->marker, attempts.next, sizeof attempts.next);
         target->marked_ms = ctl_now_ms();
         if (checkpoint != NULL && checkpoint != &target->checkpoint)
             target->checkpoint = *checkpoint;
+        if (guard != NULL && checkpoint != NULL && !attempts.omits_marker) guard_log_advance(guard);
     }
     clear(batch);
     if (target->import->on_exchange != NULL) target->import->on_exchange(target->import->context);
@@ -430,17 +488,32 @@ bool target_is_full(const struct target *target)
            target->watched.size >= FULL_SIZE / 4;
 }
 
+static bool is_status_due(const struct target *target)
+{
+    return target->standby.state != STANDBY_NONE && target->marker[0] != 0 &&
+           (!target->import->is_dry_run || target->keeps_status) &&
+           ctl_now_ms() - target->marked_ms >= TARGET_STATUS_MS;
+}
+
+void target_refresh_status(struct target *target)
+{
+    if (!is_status_due(target) || target->batch.count > 0) return;
+    target->import->is_dry_run = false;
+    (void)target_commit(target, NULL); /* A failure is sticky. */
+    target->import->is_dry_run = target->keeps_status;
+}
+
 /* A copy that finds only equal keys fills no batch, but its status must show that it runs. */
 void target_commit_if_full(struct target *target)
 {
-    const bool is_status_due = target->is_bulk && target->standby.state != STANDBY_NONE &&
-                               ctl_now_ms() - target->marked_ms >= TARGET_STATUS_MS;
-    if (target_is_full(target) || is_status_due)
-        (void)target_commit(target, NULL); /* A failure is sticky. */
+    if (!target_is_full(target) && !(target->is_bulk && is_status_due(target))) return;
+    (void)target_commit(target, NULL); /* A failure is sticky. */
+    target_refresh_status(target);
 }
 
 void target_finish(struct target *target, bool keeps_marker)
 {
+    if (target->guard != NULL) guard_require_choice(target->guard);
     if (!keeps_marker) (void)commit(target, NULL); /* A failure is sticky. */
     if (!target_is_ok(target))
         ctl_import_fail(target->import, CTL_REFUSED, "target", "%s; the copy is incomplete",
@@ -473,6 +546,7 @@ void target_close(struct target *target)
         (void)target_expect(target, "DEL");
     }
     target->import->target = NULL;
+    if (target->guard != NULL) guard_close(target->guard);
     ctl_redis_close(&target->redis);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         kv_close(target->writers[i]);
@@ -508,11 +582,15 @@ static bool may_list(struct target *target, const char *prefix)
 static void delete_temporary(struct target *target)
 {
     char prefix[TARGET_NAME_SIZE];
+    char log[TARGET_NAME_SIZE];
     (void)snprintf(prefix, sizeof prefix, "%s:", target->import->name);
     if (target->may_pipeline && !may_list(target, prefix)) return;
     for (struct target_scan scan = {.target = target, .own_prefix = slice_text(prefix)};
          target_scan_next(&scan);) {
         const uint8_t byte = scan.key.size > strlen(prefix) ? scan.key.data[strlen(prefix)] : 0;
+        if (target->guard != NULL && target->guard->persists &&
+            slice_equal(scan.key, guard_log_name(target, log)))
+            continue;
         if (byte >= '0' && byte <= '9' && target_use(target, scan.database))
             target_delete(target, scan.key);
     }
@@ -541,6 +619,7 @@ bool target_claim(struct target *target)
     do {
         clear(&target->batch);
         clear(&target->staging);
+        if (target->guard != NULL) guard_end_batch(target->guard, false);
         target->staged.size = target->watched.size = 0;
         target->diverged[0] = 0;
         target->has_lost_data = target->has_flush = false;
@@ -592,8 +671,19 @@ void target_add(struct target *target, const struct slice *args, uint32_t count)
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(out, args[i]);
 }
 
+void target_add_state(struct target *target, const struct slice *args, uint32_t count)
+{
+    resp_put_command(append(&target->batch, ctl_import_state_database(target->import)), args,
+                     count);
+}
+
 void target_delete(struct target *target, struct slice key)
 {
+    if (target->guard != NULL) {
+        guard_announce(target->guard, GUARD_REPLACE, key, (struct fingerprint){0});
+    } else if (target->confirm == NULL && target_is_ok(target)) {
+        CHECK(slice_has_prefix(key, slice_text(CTL_IMPORT_PREFIX)));
+    }
     target_add(target, TARGET_COMMAND("DEL", key));
     target->batch.delete_count++;
     target->has_deleted = true;
@@ -639,6 +729,7 @@ void target_begin_flush(struct target *target)
 {
     if (target->has_flush || !target_use(target, ctl_import_state_database(target->import))) return;
     target->has_flush = true;
+    guard_log_queue_deletion(target->guard);
     target_add(target, TARGET_ARGS(slice_text("DEL"), slice_text(target->import->name)));
 }
 

@@ -31,7 +31,7 @@
 
 /* What the next run must know. */
 struct target_checkpoint {
-    /* The state of a FlashKV source that the target equals. All zero: none, because a copy is in progress. */
+    /* The state of a FlashKV source that the target equals. Index 0: none, because a copy is in progress. */
     uint64_t index, time_ms;
     int64_t offset_ms; /* dataset.offset_ms */
     /* A cluster that was created again has the same id, but another history. */
@@ -53,6 +53,8 @@ struct target {
     struct ctl_import *import; /* Holds the sticky failure. */
     bool is_cluster;
     struct ctl_redis_url url;
+    /* A batch that changes the keys of clients needs either this or confirm (conflict.h). */
+    struct guard *guard;
     /* Called between WATCH and MULTI of a batch with target_watch(). It may read the target. May be NULL. */
     bool (*confirm)(void *context);
     void *context;
@@ -89,7 +91,8 @@ struct target {
     /* For the next marker, unless the state is STANDBY_NONE. Each write advances the time and the lag. */
     struct standby_status standby;
     enum standby_state previous_state; /* In the marker that this run has taken over. */
-    int64_t marked_ms;                 /* When the marker was last written; monotonic. */
+    bool keeps_status; /* The dry run is only a rehearsal, so the marker is still refreshed. */
+    int64_t marked_ms; /* When the marker was last written; monotonic. */
     /* The marker of a discarded batch that may still be executed; empty: there is none, or it was executed. */
     char in_doubt[CTL_IMPORT_TEXT_SIZE];
     uint64_t run, batch_number, name_count;
@@ -163,8 +166,9 @@ bool target_run_pipeline(struct target *target, struct slice commands);
 struct target_scan {
     struct target *target;
     struct slice own_prefix; /* Unless empty, it replaces the selected prefixes. */
+    uint32_t omitted;        /* A bit for each database that is skipped. */
     uint64_t database;       /* Of the current key. */
-    struct slice key;        /* Borrowed until the next call. */
+    struct slice key;        /* Borrowed until the call after the last of keys. */
     uint32_t next_part;      /* Counts through the prefixes of each database. */
     struct slice prefix;
     bool has_more;
@@ -190,6 +194,8 @@ bool target_use(struct target *target, uint64_t database);
 void target_add(struct target *target, const struct slice *args, uint32_t count);
 /* The same for a caller that appends the @count arguments to the result as bulk strings. */
 struct buf *target_begin_command(struct target *target, uint64_t count);
+/* The same in the marker's database, for a key of kvctl. */
+void target_add_state(struct target *target, const struct slice *args, uint32_t count);
 void target_delete(struct target *target, struct slice key);
 /* Sets the expiry of @key; 0 removes it. */
 void target_add_expiry(struct target *target, struct slice key, uint64_t expiry_ms);
@@ -215,6 +221,8 @@ bool target_is_full(const struct target *target);
  * the batch was discarded, or unless target_is_ok(). */
 bool target_commit(struct target *target, const struct target_checkpoint *checkpoint);
 void target_commit_if_full(struct target *target);
+/* Rewrites a standby's marker if that is due and the batch is empty. */
+void target_refresh_status(struct target *target);
 /* Unless @keeps_marker, executes the batch and deletes the marker. Fails the import if the target has diverged. */
 void target_finish(struct target *target, bool keeps_marker);
 /* Writes target.standby to the marker if this run still owns it, also after a failure. Makes one attempt. */

@@ -1,6 +1,7 @@
 /* Writes one key. The whole value is read before any of it is sent. */
 #include "client/kvctl/copy/target.h"
 
+#include "client/kvctl/copy/guard.h"
 #include "node/types/bitmap.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
@@ -204,6 +205,11 @@ const char *target_put(struct target *target, const struct rdb_entry *entry)
         }
         target_publish(target, entry, summary.has_field_ttls);
     }
+
+    CHECK(target->guard != NULL || target->confirm != NULL);
+    if (target->guard != NULL)
+        guard_announce(target->guard, GUARD_REPLACE, entry->key,
+                       guard_fingerprint(target->guard, entry));
     import->copied_count++;
     import->copied_size += summary.size;
     return NULL;

@@ -160,6 +160,7 @@ static void queue_transaction(struct run *run)
     const struct slice start = run->rest;
     uint64_t count = 0;
     while (!slice_equal_fold(parse(run), "exec")) count++;
+    if (count == 0) return; /* The guard has dropped the key. */
     run->rest = start;
 
     /* If RENAME failed, the other commands would change the old value. */

@@ -42,13 +42,21 @@ static const struct resp_node *request_scan(struct target_scan *scan)
     return reply + 2;
 }
 
+static bool is_wanted(const struct target_scan *scan, struct slice key)
+{
+    const struct ctl_import *import = scan->target->import;
+    if (scan->own_prefix.size > 0) return dataset_has_prefix(key, scan->own_prefix);
+    return ctl_import_includes(import, ctl_import_source(import, scan->database), key);
+}
+
 static void read_page(struct target_scan *scan)
 {
     scan->page.size = 0;
     const struct resp_node *keys = scan->prefix.size > 0 ? request_range(scan) : request_scan(scan);
     scan->page.size = 0;
     for (uint32_t i = 1; i < keys->span; i++) {
-        if (keys[i].kind == RESP_BULK) buf_sized(&scan->page, keys[i].text);
+        if (keys[i].kind == RESP_BULK && is_wanted(scan, keys[i].text))
+            buf_sized(&scan->page, keys[i].text);
     }
     scan->keys = reader_of(buf_slice(&scan->page));
     ctl_progress_say(&scan->target->import->progress, "scanning the target's keys");
@@ -68,7 +76,7 @@ static bool next_part(struct target_scan *scan)
     if (!target->is_cluster) scan->prefix.size = 0;
     scan->cursor.size = 0;
     buf_append(&scan->cursor, scan->prefix.data, scan->prefix.size);
-    scan->has_more = (target->databases >> scan->database & 1) != 0 &&
+    scan->has_more = ((target->databases & ~scan->omitted) >> scan->database & 1) != 0 &&
                      ctl_import_target(import, ctl_import_source(import, scan->database)) ==
                          scan->database;
     return true;
@@ -76,16 +84,12 @@ static bool next_part(struct target_scan *scan)
 
 bool target_scan_next(struct target_scan *scan)
 {
-    const struct ctl_import *import = scan->target->import;
     while (target_is_ok(scan->target)) {
         if (scan->keys.at != scan->keys.end) {
             scan->key = reader_sized(&scan->keys);
-            if (scan->own_prefix.size > 0
-                    ? dataset_has_prefix(scan->key, scan->own_prefix)
-                    : ctl_import_includes(import, ctl_import_source(import, scan->database),
-                                          scan->key))
-                return true;
-        } else if (scan->has_more) {
+            return true;
+        }
+        if (scan->has_more) {
             read_page(scan);
         } else if (!next_part(scan)) {
             break;

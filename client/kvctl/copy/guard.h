@@ -1,0 +1,158 @@
+/* guard.h - applies the conflict rule (conflict.h) to every write of an import, an export or a standby.
+ *
+ * Each change to a key is announced here, and target.c asserts that. Between WATCH and MULTI, the guard reads the keys
+ * of the batch. A key is a conflict if the batch would change it and a client has written it after kvctl:
+ *
+ *   - It does not match the fingerprint of kvctl's last write.
+ *   - It has no fingerprint, and is newer than the first run of the command (enum guard_age).
+ *
+ * An import omits such keys from the batch. An exclusive copy stops, because its batches must stay whole. */
+#ifndef KV_KVCTL_COPY_GUARD_H
+#define KV_KVCTL_COPY_GUARD_H
+
+#include "client/kvctl/copy/fingerprint.h"
+#include "client/kvctl/copy/receipt.h"
+#include "client/kvctl/copy/verifier.h"
+
+#define GUARD_ALL_DATABASES UINT32_MAX
+
+/* Which of the existing keys without a fingerprint are newer than the command. */
+enum guard_age { GUARD_NONE_NEWER, GUARD_BY_RECEIPT, GUARD_BY_REVISION, GUARD_ALL_NEWER };
+
+enum guard_kind {
+    GUARD_REPLACE, /* Or delete. */
+    GUARD_PATCH,   /* Unlike a replacement, it would also change a key that has the new value. */
+    GUARD_FLUSH,
+    GUARD_SWAP, /* id.hash is the other database. */
+};
+
+/* An announced change. */
+struct guard_write {
+    enum guard_kind kind;
+    struct fingerprint_id id;
+    struct fingerprint print;        /* Of the new value. */
+    uint64_t name_offset, name_size; /* In guard.names. */
+    bool is_unchecked, is_dropped;
+    bool is_read_back; /* The target may store something else than it receives. */
+};
+
+/* The fingerprints on the target: a list whose elements are runs of records. */
+struct guard_log {
+    struct buf unsaved; /* Each struct fingerprint_id whose record is missing or outdated. */
+    uint64_t element_count, record_count;
+    uint64_t obsolete_count; /* The first elements, which are trimmed once nothing is unsaved. */
+    struct {
+        uint64_t element_count, record_count, unsaved_count;
+        bool trims;
+    } queued; /* In the batch. */
+};
+
+/* To initialize, set the first four fields. */
+struct guard {
+    struct target *target;
+    bool is_exclusive; /* Only kvctl should write to the selected keys. */
+    bool remembers;    /* It keeps fingerprints, because the source can change. */
+    bool persists;     /* They are also stored on the target until the copy ends. */
+
+    enum guard_age age;
+    struct receipt receipt;
+    uint64_t revision; /* For GUARD_BY_REVISION. */
+    bool is_repeat;    /* The command has run before, whether or not it finished. */
+    /* A source that cannot change needs no fingerprints. Earlier runs have written this many of its keys, in order. */
+    uint64_t written_count;
+    struct fingerprint_table prints;
+    struct fingerprint_table kept; /* The conflicts. */
+    struct fingerprint_table newer_libraries;
+    struct guard_log log;
+    uint64_t reported_count;
+    uint32_t evicting;   /* A bit for each database in which eviction explains a missing key. */
+    int64_t evicting_ms; /* When that was last read; monotonic. */
+
+    /* The batch. */
+    struct buf writes, names;
+    uint32_t replaced; /* A bit for each database that it flushes or swaps. */
+
+    bool is_rehearsal;
+    uint64_t loss_count; /* The existing keys that the rehearsal would have changed. */
+};
+
+/* ---- guard_run.c: the steps of a command ----------------------------------------------------- */
+
+/* Like target_claim(), and reads what earlier runs have left. @identity tells commands with the same marker apart. */
+bool guard_claim(struct guard *guard, uint64_t identity);
+/* Calls @run as a dry run, so that the import fails before it has changed anything. If there is a @doubt about the
+ * source, such as "is empty", changes to existing keys need a confirmation. Then like target_is_ok(). */
+bool guard_rehearse(struct guard *guard, void (*run)(void *context), void *context,
+                    const char *doubt);
+/* Call before the first write of a copy that is not exclusive. @note is for a new receipt. */
+void guard_begin(struct guard *guard, uint64_t note);
+/* Call after a verification that began with receipt_prepare(). If that found no write of a client, the next run takes
+ * the keys for kvctl's own, although the fingerprints are gone by then. */
+void guard_renew_receipt(struct guard *guard, uint64_t note);
+/* Records that the first @count keys are written once the batch is. UINT64_MAX: all are, already. */
+void guard_note_progress(struct guard *guard, uint64_t count);
+/* Fails the import if there are conflicts, and the user has made no choice. */
+void guard_require_choice(struct guard *guard);
+void guard_close(struct guard *guard);
+
+/* ---- guard.c: judging keys ------------------------------------------------------------------- */
+
+/* FINGERPRINT_ANY if the target may store something else, as Redis does with the numbers of a JSON document. */
+struct fingerprint guard_fingerprint(const struct guard *guard, const struct rdb_entry *entry);
+/* Records that the target has this value, and that it is no conflict. */
+void guard_remember(struct guard *guard, struct fingerprint_id id, struct fingerprint print);
+/* The same for a @key that was read, and equals the source. */
+void guard_adopt(struct guard *guard, const struct verifier_key *key);
+/* Returns whether kvctl may change what a client has written. Otherwise reports the conflict, once. */
+bool guard_may_overwrite(struct guard *guard, uint64_t space, struct slice name);
+/* The same for a @key that an earlier run has written as @entry, and that is missing now. */
+bool guard_may_recreate(struct guard *guard, const struct verifier_key *key,
+                        const struct rdb_entry *entry);
+bool guard_keeps(const struct guard *guard, uint64_t space, struct slice name);
+/* Marks the conflicts among @count @writes to one database as dropped. @was_sent: they may have been executed. */
+void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count, bool was_sent);
+/* Adopts the selected keys and libraries that are not newer. From then on, all others count as newer. */
+void guard_survey(struct guard *guard);
+/* Fails the import if a client has written any selected key that exists in @databases. */
+void guard_audit(struct guard *guard, uint32_t databases);
+
+/* ---- guard_batch.c: announcing and committing changes ---------------------------------------- */
+
+/* Call when commands for @key of target.database are queued. A patch to FINGERPRINT_ANY is not checked. */
+void guard_announce(struct guard *guard, enum guard_kind kind, struct slice key,
+                    struct fingerprint print);
+/* For FLUSHDB, or for SWAPDB with the database @other. */
+void guard_announce_database(struct guard *guard, enum guard_kind kind, uint64_t other);
+struct slice guard_name(const struct guard *guard, const struct guard_write *write);
+
+/* For target.c. Sets target.watched for an attempt after @abort_count failed ones. */
+void guard_watch(struct guard *guard, uint32_t abort_count);
+/* Removes the conflicts from target.batch, or fails the import. Returns true if the batch has changed. */
+bool guard_check(struct guard *guard, bool was_sent);
+/* Call when the batch is gone. */
+void guard_end_batch(struct guard *guard, bool is_executed);
+
+/* ---- guard_log.c: the stored fingerprints ---------------------------------------------------- */
+
+/* Older releases take this key for a staged value and delete it, so their runs cannot leave it outdated. */
+struct slice guard_log_name(const struct target *target, char name[TARGET_NAME_SIZE]);
+/* Replaces the fingerprints with the stored ones, if there is a marker. */
+void guard_log_load(struct guard *guard);
+void guard_log_note_change(struct guard *guard, struct fingerprint_id id);
+/* Queues the records of the batch, and some unsaved ones. */
+void guard_log_queue(struct guard *guard);
+void guard_log_queue_deletion(struct guard *guard);
+/* Call after guard_end_batch() if those commands were executed. */
+void guard_log_advance(struct guard *guard);
+/* A number that lasts as long as the fingerprints; 0: none. */
+uint64_t guard_get_note(const struct guard *guard, const char *name);
+void guard_set_note(struct guard *guard, const char *name, uint64_t number);
+
+/* ---- guard_library.c: function libraries ----------------------------------------------------- */
+
+/* Finds the target's libraries that a client has written. Call before and after loading @source, a list made by
+ * ctl_import_add_library(); NULL adopts all. With @prunes, they are conflicts, whose number it returns. */
+uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, bool prunes);
+bool guard_may_change_library(struct guard *guard, struct slice name);
+
+#endif

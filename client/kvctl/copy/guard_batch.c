@@ -1,0 +1,228 @@
+/* Follows the changes of one batch from their announcement to the commit. */
+#include "client/kvctl/copy/guard.h"
+
+#include "client/kvctl/copy/ctl_live.h"
+
+/* FlashKV limits the watched keys of a connection, and Redis needs quadratic time for them. */
+#define WATCHED_CLUSTER_MAX 40000u
+#define WATCHED_REDIS_MAX 10000u
+/* Expiry aborts a transaction too. After this many aborts, the keys that are expiring are no longer watched. */
+#define ABORTS_MAX 3u
+#define GROUP_SIZE (4u * MIB) /* Of the values that are read together. */
+
+static uint64_t write_count(const struct guard *guard)
+{
+    return guard->writes.size / sizeof(struct guard_write);
+}
+
+static struct guard_write *write_at(const struct guard *guard, uint64_t at)
+{
+    return (struct guard_write *)(void *)guard->writes.data + at;
+}
+
+static bool is_kvctl_key(struct slice key)
+{
+    return slice_has_prefix(key, slice_text(CTL_IMPORT_PREFIX));
+}
+
+struct slice guard_name(const struct guard *guard, const struct guard_write *write)
+{
+    return write->name_size > 0 ? slice_of(guard->names.data + write->name_offset, write->name_size)
+                                : slice_text("");
+}
+
+void guard_announce(struct guard *guard, enum guard_kind kind, struct slice key,
+                    struct fingerprint print)
+{
+    const uint64_t database = guard->target->database;
+    const bool is_unknown = print.stable == FINGERPRINT_ANY;
+    if (is_kvctl_key(key) || !target_is_ok(guard->target)) return;
+    const struct guard_write write = {.kind = kind,
+                                      .id = fingerprint_id_of(database, key),
+                                      .print = print,
+                                      .name_offset = guard->names.size,
+                                      .name_size = key.size,
+                                      .is_unchecked = (guard->replaced >> database & 1) != 0 ||
+                                                      (is_unknown && kind == GUARD_PATCH),
+                                      .is_read_back = is_unknown && kind == GUARD_REPLACE};
+    buf_append(&guard->names, key.data, key.size);
+    buf_append(&guard->writes, &write, sizeof write);
+}
+
+void guard_announce_database(struct guard *guard, enum guard_kind kind, uint64_t other)
+{
+    const struct guard_write write = {
+        .kind = kind, .id = {guard->target->database, other}, .is_unchecked = true};
+    const uint32_t databases = 1u << write.id.space | (kind == GUARD_SWAP ? 1u << other : 0);
+    guard_audit(guard, databases & ~guard->replaced);
+    guard->replaced |= databases;
+    buf_append(&guard->writes, &write, sizeof write);
+}
+
+void guard_watch(struct guard *guard, uint32_t abort_count)
+{
+    struct target *target = guard->target;
+    const uint64_t limit = target->is_cluster ? WATCHED_CLUSTER_MAX : WATCHED_REDIS_MAX;
+    const uint64_t now_ms = target_now_ms(target);
+    target->watched.size = 0;
+    if (target->is_pipelined || conflict_may_write(target->import->choice, true)) return;
+    for (uint64_t at = 0; at < write_count(guard) && at < limit; at++) {
+        const struct guard_write *write = write_at(guard, at);
+        if (write->is_unchecked || write->is_dropped ||
+            (abort_count >= ABORTS_MAX &&
+             fingerprint_is_due(fingerprint_get(&guard->prints, write->id), now_ms)))
+            continue;
+        target_watch(target, write->id.space, guard_name(guard, write));
+    }
+}
+
+/* ---- checking -------------------------------------------------------------------------------- */
+
+static void judge_all(struct guard *guard, bool was_sent)
+{
+    for (uint64_t at = 0; at < write_count(guard) && target_is_ok(guard->target);) {
+        struct guard_write *group = write_at(guard, at);
+        uint32_t count = 0;
+        uint64_t name_size = 0;
+        uint64_t size = 0;
+        for (; at < write_count(guard) && group[count].id.space == group->id.space &&
+               count < VERIFIER_GROUP_COUNT && name_size < TARGET_PIECE_SIZE && size < GROUP_SIZE;
+             at++, count++) {
+            name_size += group[count].name_size;
+            size += fingerprint_get(&guard->prints, group[count].id).size;
+        }
+        if ((guard->replaced >> group->id.space & 1) == 0)
+            guard_judge(guard, group, count, was_sent);
+    }
+}
+
+/* The values in a table of the batch's keys. */
+enum verdict { VERDICT_UNANNOUNCED, VERDICT_WRITE, VERDICT_DROP };
+
+static enum verdict verdict_of(const struct guard *guard, const struct fingerprint_table *verdicts,
+                               uint64_t database, const struct resp_reply *command)
+{
+    const struct slice name = command->nodes[1].text;
+    if (command->count == 2 || slice_equal_fold(name, "select")) return VERDICT_WRITE;
+    if (slice_equal_fold(name, "flushdb") || slice_equal_fold(name, "swapdb"))
+        return (guard->replaced >> database & 1) != 0 ? VERDICT_WRITE : VERDICT_UNANNOUNCED;
+
+    const bool is_second = slice_equal_fold(name, "rename") || slice_equal_fold(name, "xgroup");
+    const struct slice key = command->nodes[is_second ? 3 : 2].text;
+    if (is_kvctl_key(key)) return VERDICT_WRITE;
+    return (enum verdict)fingerprint_get(verdicts, fingerprint_id_of(database, key)).stable;
+}
+
+/* Removes the commands of dropped keys in place. Returns true if there were any. */
+static bool filter(struct guard *guard, const struct fingerprint_table *verdicts)
+{
+    struct target_batch *batch = &guard->target->batch;
+    const uint64_t size = batch->commands.size;
+    struct resp_reply command = {0};
+    struct buf deletion = {0};
+    uint64_t database = 0;
+    batch->commands.size = 0;
+    for (uint64_t at = 0; at < size; at += command.size) {
+        CHECK(resp_read(&command, slice_of(batch->commands.data + at, size - at)) == RESP_OK);
+        struct slice bytes = slice_of(batch->commands.data + at, command.size);
+        if (slice_equal_fold(command.nodes[1].text, "select"))
+            database = ctl_live_number(command.nodes[2].text);
+        const enum verdict verdict = verdict_of(guard, verdicts, database, &command);
+        CHECK(verdict != VERDICT_UNANNOUNCED);
+
+        if (verdict == VERDICT_DROP && slice_equal_fold(command.nodes[1].text, "rename")) {
+            deletion.size = 0;
+            resp_put_command(&deletion, TARGET_COMMAND("DEL", command.nodes[2].text));
+            bytes = buf_slice(&deletion);
+        } else if (verdict == VERDICT_DROP) {
+            batch->count--;
+            continue;
+        }
+        CHECK(bytes.size <= command.size);
+        memmove(batch->commands.data + batch->commands.size, bytes.data, bytes.size);
+        batch->commands.size += bytes.size;
+    }
+    resp_reply_close(&command);
+    buf_close(&deletion);
+    return batch->commands.size != size;
+}
+
+bool guard_check(struct guard *guard, bool was_sent)
+{
+    struct fingerprint_table verdicts = {0};
+    judge_all(guard, was_sent);
+    if (guard->is_exclusive && !guard->is_rehearsal) guard_require_choice(guard);
+    if (!target_is_ok(guard->target)) return false;
+
+    /* A batch may change a key several times. */
+    for (uint64_t at = 0; at < write_count(guard); at++) {
+        const struct guard_write *write = write_at(guard, at);
+        if (fingerprint_get(&verdicts, write->id).stable != VERDICT_DROP)
+            fingerprint_set(
+                &verdicts, write->id,
+                (struct fingerprint){.stable = write->is_dropped ? VERDICT_DROP : VERDICT_WRITE});
+    }
+    for (uint64_t at = 0; at < write_count(guard); at++) {
+        struct guard_write *write = write_at(guard, at);
+        write->is_dropped = fingerprint_get(&verdicts, write->id).stable == VERDICT_DROP;
+    }
+
+    const bool has_changed = filter(guard, &verdicts);
+    fingerprint_close(&verdicts);
+    return has_changed;
+}
+
+/* ---- after the commit ------------------------------------------------------------------------ */
+
+static void apply(struct guard *guard, const struct guard_write *write)
+{
+    struct keydir **spaces = guard->prints.spaces;
+    struct keydir *own = spaces[write->id.space];
+    if (write->kind == GUARD_FLUSH) {
+        keydir_destroy(own);
+        spaces[write->id.space] = NULL;
+    } else if (write->kind == GUARD_SWAP) {
+        spaces[write->id.space] = spaces[write->id.hash];
+        spaces[write->id.hash] = own;
+    } else if (guard->target->diverged[0] != 0) { /* One of the commands has failed. */
+        guard_remember(guard, write->id, (struct fingerprint){.stable = FINGERPRINT_ANY});
+    } else {
+        fingerprint_set(&guard->kept, write->id, (struct fingerprint){0});
+        if (guard->remembers) fingerprint_set(&guard->prints, write->id, write->print);
+    }
+}
+
+/* The totals and the batch's records include the change. */
+static void retract(struct guard *guard, const struct guard_write *write)
+{
+    struct ctl_import *import = guard->target->import;
+    uint64_t *total = write->print.stable == FINGERPRINT_ABSENT ? &import->deleted_count
+                                                                : &import->copied_count;
+    *total -= *total > 0;
+    guard_log_note_change(guard, write->id);
+}
+
+static void adopt_key(void *context, const struct verifier_key *key)
+{
+    guard_adopt(context, key);
+}
+
+void guard_end_batch(struct guard *guard, bool is_executed)
+{
+    struct verifier verifier = {.target = guard->target, .visit = adopt_key, .context = guard};
+    for (uint64_t at = 0; at < write_count(guard) && is_executed; at++) {
+        const struct guard_write *write = write_at(guard, at);
+        if (write->is_dropped) retract(guard, write);
+        if (write->is_dropped || guard->target->import->is_dry_run) continue;
+        apply(guard, write);
+        if (write->is_read_back)
+            verifier_add(&verifier, &(struct verifier_key){.database = write->id.space,
+                                                           .key = guard_name(guard, write),
+                                                           .size = write->print.size});
+    }
+    verifier_flush(&verifier);
+
+    guard->writes.size = guard->names.size = guard->replaced = 0;
+    buf_trim(&guard->writes, MIB);
+    buf_trim(&guard->names, MIB);
+}

@@ -1,0 +1,176 @@
+/* What the guard does before and after a copy. */
+#include "client/kvctl/copy/guard.h"
+
+#include <inttypes.h>
+
+#define REVISION_NOTE "revision"
+#define COMPLETE                                                                                   \
+    1u /* The note of a receipt: all keys of a source that cannot change were written. */
+
+static enum guard_age age_of_import(const struct guard *guard)
+{
+    if (guard->receipt.exists) return GUARD_BY_RECEIPT;
+    return guard->revision != 0 ? GUARD_BY_REVISION : GUARD_NONE_NEWER;
+}
+
+/* While the marker's checkpoint names no state, two of its fields hold the receipt's id and the progress. */
+static uint64_t read_progress(const struct guard *guard)
+{
+    const struct target_checkpoint *checkpoint = &guard->target->checkpoint;
+    if (guard->remembers || conflict_may_write(guard->target->import->choice, true)) return 0;
+    if (guard->receipt.note == COMPLETE) return UINT64_MAX;
+    return checkpoint->index == 0 && (uint64_t)checkpoint->offset_ms == guard->receipt.id
+               ? checkpoint->state_hash
+               : 0;
+}
+
+void guard_note_progress(struct guard *guard, uint64_t count)
+{
+    struct target *target = guard->target;
+    if (guard->remembers || target->import->is_dry_run || target->import->skipped_count > 0) return;
+    if (count == UINT64_MAX) {
+        guard->receipt.is_prepared = guard->receipt.exists; /* The position stays. */
+        receipt_commit(&guard->receipt, COMPLETE);
+    } else if (!target->is_pipelined) { /* A pipeline writes the marker even if a command fails. */
+        target->checkpoint = (struct target_checkpoint){
+            .offset_ms = (int64_t)guard->receipt.id,
+            .state_hash = count > guard->written_count ? count : guard->written_count};
+    }
+}
+
+bool guard_claim(struct guard *guard, uint64_t identity)
+{
+    struct target *target = guard->target;
+    if (target->is_cluster) {
+        receipt_open(&guard->receipt, target, identity);
+        guard->revision = receipt_read_revision(&guard->receipt);
+        /* The revision must then last until the next run. */
+        guard->persists |= !guard->receipt.is_supported && !guard->is_exclusive;
+    }
+    target->guard = guard;
+    const bool has_marker = target_claim(target);
+    guard_log_load(guard);
+    if (guard_get_note(guard, REVISION_NOTE) != 0)
+        guard->revision = guard_get_note(guard, REVISION_NOTE);
+
+    /* A finished import of a source that cannot change has left no key different. That is more exact than revisions,
+     * which do not cover consumer groups. */
+    guard->written_count = read_progress(guard);
+    const bool was_equal = guard->written_count == UINT64_MAX;
+    guard->is_repeat = has_marker || guard->receipt.exists;
+    guard->age = guard->is_exclusive || was_equal ? GUARD_ALL_NEWER : age_of_import(guard);
+    if (!guard->is_repeat && !guard->is_exclusive)
+        (void)guard_read_libraries(guard, NULL, false); /* None is a conflict. */
+    return has_marker;
+}
+
+static void confirm_losses(struct guard *guard, const char *doubt)
+{
+    struct ctl_import *import = guard->target->import;
+    ctl_note(import->ctl, &import->progress,
+             "warning: the source %s, and the copy would delete or replace %" PRIu64
+             " keys of which the target may have the only copy",
+             doubt, guard->loss_count);
+    if (!import->is_dry_run)
+        import->exit = ctl_confirm(import->ctl, import->accepts_losses, "Lose these keys?");
+}
+
+bool guard_rehearse(struct guard *guard, void (*run)(void *context), void *context,
+                    const char *doubt)
+{
+    struct target *target = guard->target;
+    struct ctl_import *import = target->import;
+    if (doubt == NULL && (import->choice != CONFLICT_NO_CHOICE || import->is_dry_run))
+        return target_is_ok(target);
+    if (target->batch.count > 0) (void)target_commit(target, NULL); /* A failure is sticky. */
+
+    const struct ctl_import before = *import;
+    guard->loss_count = 0;
+    guard->is_rehearsal = import->is_dry_run = true;
+    target->keeps_status = !before.is_dry_run;
+    run(context);
+    (void)target_commit(target, NULL);
+    guard->is_rehearsal = target->keeps_status = false;
+    import->is_dry_run = before.is_dry_run;
+    import->copied_count = before.copied_count;
+    import->copied_size = before.copied_size;
+    import->same_count = before.same_count;
+    import->deleted_count = before.deleted_count;
+    import->expired_count = before.expired_count;
+
+    guard_require_choice(guard);
+    if (doubt != NULL && guard->loss_count > 0 && target_is_ok(target))
+        confirm_losses(guard, doubt);
+    return target_is_ok(target);
+}
+
+void guard_begin(struct guard *guard, uint64_t note)
+{
+    struct ctl_import *import = guard->target->import;
+    CHECK(!guard->is_exclusive);
+    if (import->is_dry_run || !target_is_ok(guard->target) ||
+        (guard->receipt.exists && !conflict_may_write(import->choice, true)))
+        return;
+
+    /* A resumed copy may have conflicts that a new receipt would hide. */
+    const bool keeps_revision = guard->is_repeat && import->choice == CONFLICT_KEEP_NEWER;
+    if (!keeps_revision) {
+        receipt_prepare(&guard->receipt);
+        receipt_commit(&guard->receipt, note);
+    }
+    guard->age = age_of_import(guard);
+    if (guard->receipt.exists) return;
+    guard_set_note(guard, REVISION_NOTE, guard->revision);
+    if (target_is_ok(guard->target))
+        ctl_note(import->ctl, &import->progress,
+                 "warning: the cluster has not recorded this import, so repeating it can "
+                 "replace newer writes; that needs release 0.6 and +set +exists");
+}
+
+/* The next --prune would delete a key that a client has created since this one. */
+static bool has_unknown_key(struct guard *guard)
+{
+    bool has_unknown = false;
+    for (struct target_scan scan = {.target = guard->target}; target_scan_next(&scan);)
+        has_unknown |=
+            fingerprint_get(&guard->prints, fingerprint_id_of(scan.database, scan.key)).stable ==
+            FINGERPRINT_ABSENT;
+    return has_unknown;
+}
+
+void guard_renew_receipt(struct guard *guard, uint64_t note)
+{
+    const struct ctl_import *import = guard->target->import;
+    CHECK(guard->remembers);
+    if (fingerprint_count(&guard->kept) + import->changed_count == 0 &&
+        !(import->prunes && has_unknown_key(guard)))
+        receipt_commit(&guard->receipt, note);
+}
+
+void guard_require_choice(struct guard *guard)
+{
+    struct ctl_import *import = guard->target->import;
+    const uint64_t count = import->conflict_count = fingerprint_count(&guard->kept);
+    if (!conflict_is_unresolved(import->choice, count)) return;
+    import->can_resume = false; /* Not with the same options. */
+    ctl_import_fail(
+        import, CTL_REFUSED, "conflict",
+        "keys or libraries that were changed on the target after kvctl copied to it: %" PRIu64
+        "; these changes stay. %s",
+        count,
+        guard->is_exclusive
+            ? "If the application has moved to the target, stop running this command. To "
+              "discard the changes, run it once with --prune --overwrite"
+            : "Run the command again with --keep-newer to accept that, or with --overwrite "
+              "to discard them");
+}
+
+void guard_close(struct guard *guard)
+{
+    fingerprint_close(&guard->prints);
+    fingerprint_close(&guard->kept);
+    fingerprint_close(&guard->newer_libraries);
+    buf_close(&guard->log.unsaved);
+    buf_close(&guard->writes);
+    buf_close(&guard->names);
+}

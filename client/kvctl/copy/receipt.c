@@ -1,0 +1,74 @@
+#include "client/kvctl/copy/receipt.h"
+
+#include "storage/base/hash.h"
+#include "storage/format/effect.h"
+
+static const struct resp_node *query(struct target *target, const struct slice *args,
+                                     uint32_t count)
+{
+    return target_try(target, ctl_import_state_database(target->import), args, count);
+}
+
+void receipt_open(struct receipt *receipt, struct target *target, uint64_t identity)
+{
+    const struct slice name = slice_text(target->import->name);
+    const uint64_t parts[] = {hash64(name.data, name.size), identity,
+                              ctl_import_state_database(target->import)};
+    CHECK(target->is_cluster);
+    *receipt = (struct receipt){.target = target,
+                                .id = hash64(parts, sizeof parts) & RECEIPT_NUMBER_MASK};
+
+    /* The section is empty without shards. An error has a text too. */
+    receipt->may_have_shards =
+        query(target, TARGET_COMMAND("INFO", slice_text("shards")))->text.size > 0;
+    const struct resp_node *reply = query(
+        target, TARGET_COMMAND("KV.NEWER", name, TARGET_NUMBER(receipt->id)));
+    receipt->is_supported = reply->span == 3;
+    receipt->exists = receipt->is_supported && reply[2].integer >= 0;
+    if (receipt->exists) receipt->note = (uint64_t)reply[2].integer;
+}
+
+bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, uint32_t count)
+{
+    struct target *target = receipt->target;
+    const struct ctl_import *import = target->import;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if ((target->databases >> i & 1) == 0 ||
+            ctl_import_target(import, ctl_import_source(import, i)) != i)
+            continue;
+        if (target_try(target, i, args, count)->kind != RESP_SIMPLE) return false;
+        if (!receipt->may_have_shards) break;
+    }
+    return true;
+}
+
+void receipt_prepare(struct receipt *receipt)
+{
+    receipt->is_prepared = receipt->is_supported && !receipt->target->import->is_dry_run &&
+                           receipt_broadcast(receipt,
+                                             TARGET_COMMAND("KV.RECEIPT", slice_text("PREPARE"),
+                                                            TARGET_NUMBER(receipt->id)));
+}
+
+void receipt_commit(struct receipt *receipt, uint64_t note)
+{
+    CHECK(note <= RECEIPT_NUMBER_MASK);
+    if (!receipt->is_prepared || !target_is_ok(receipt->target) ||
+        !receipt_broadcast(receipt,
+                           TARGET_COMMAND("KV.RECEIPT", slice_text("COMMIT"),
+                                          TARGET_NUMBER(receipt->id), TARGET_NUMBER(note))))
+        return;
+    receipt->exists = true;
+    receipt->note = note;
+}
+
+uint64_t receipt_read_revision(const struct receipt *receipt)
+{
+    struct target *target = receipt->target;
+    if (receipt->may_have_shards) return 0;
+    const struct resp_node *reply = query(
+        target, TARGET_COMMAND("KV.GET", slice_text(target->import->name)));
+    if (reply->span > 2) return (uint64_t)reply[2].integer;
+    reply = query(target, TARGET_ARGS(slice_text("KV.INDEX")));
+    return reply->kind == RESP_INT ? revision_of((uint64_t)reply->integer, UINT16_MAX) : 0;
+}
