@@ -62,16 +62,16 @@ class BlocksTest(MirrorTest):
 
 @unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 class Following(BlocksTest):
-    def follow(self, count, **options):
+    def follow(self, count, *flags, **options):
         self.ours = self.start(**options)
         redis = self.enterContext(Redis())
         self.theirs = self.enterContext(Client(redis.port, 60))
         add_backlog(self.ours, count)
-        self.export = Background(self, self.cluster, "export", f"redis://127.0.0.1:{redis.port}", "--follow")
+        self.export = Background(self, self.cluster, "export", f"redis://127.0.0.1:{redis.port}", "--follow", *flags)
         self.catch_up(self.export, self.ours, self.theirs)
 
     def test_moves_forward_nothing_and_changes_are_incremental(self):
-        self.follow(15_000, block_entries=0)
+        self.follow(15_000, "--overwrite", block_entries=0)  # The test sets TTLs on the target.
         self.theirs.call("WATCH", *KEYS)
         self.ours.call("CONFIG", "SET", "block-entries", 3)
         wait_moved(self.node, 30_000)
