@@ -230,8 +230,18 @@ class GapInTheLog(UndoTest):
             self.drop_log()
             self.assertIn("is gone", self.kvctl(self.cluster, *words))
             run(self.client, [("MSET", "order:1", "paid", "order:3", "new"), ("DEL", "order:2")])
-            self.kvctl(self.cluster, *words)
-            self.assertEqual(self.client.call("MGET", "cart", "order:1", "order:2", "order:3"), [b"only copy", b"paid", None, b"new"])
+            for _ in range(2):  # The second time, the log of the undo is gone too.
+                self.kvctl(self.cluster, *words)
+                self.assertEqual(self.client.call("MGET", "cart", "order:1", "order:2", "order:3"), [b"only copy", b"paid", None, b"new"])
+                self.drop_log()
+
+    def test_an_unfinished_undo_finds_the_keys_that_were_written_since(self):
+        words = "since", self.make_mistake("MSET", "order:1", "bad", "order:2", "bad"), "--prefix", "order:", *self.source
+        self.undo_with_pause(self.cluster, words, lambda: self.client.call("SET", "order:1", "paid"), code=REFUSED)
+        self.drop_log()
+        self.undo(self.cluster, *words, code=REFUSED)
+        self.undo(self.cluster, *words, "--keep-newer")
+        self.assertEqual(self.client.call("MGET", "order:1", "order:2"), [b"paid", b"good"])
 
     def test_a_renamed_value_is_found_by_its_contents(self):
         start = self.make_mistake("SET", "order:1", "bad")

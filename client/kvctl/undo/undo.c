@@ -42,6 +42,7 @@ static void write_marker(struct undo *undo, bool is_complete)
     undo->run.is_complete = is_complete;
     const struct target_checkpoint checkpoint = undo_run_encode(&undo->run);
     (void)target_commit(&undo->mirror.target, &checkpoint); /* A failure is sticky. */
+    undo_repeat_record(undo);
 }
 
 static void begin_writing(struct undo *undo)
@@ -145,6 +146,7 @@ static bool make_plan(struct undo *undo)
         ctl_import_fail(undo->import, CTL_USAGE, "usage",
                         "%s is in the future by the cluster's clock",
                         timestamp_format(undo->run.mistake_ms, time));
+    if (undo->kind == UNDO_SINCE) undo_repeat_begin(undo);
     /* A read waits until a committed transaction has changed the key. */
     if (undo->kind == UNDO_KEY)
         (void)target_call(target, (uint64_t)undo->import->ctl->database,

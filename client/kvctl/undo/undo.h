@@ -11,6 +11,7 @@
 
 #include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/copy/mirror.h"
+#include "client/kvctl/copy/receipt.h"
 #include "client/kvctl/undo/txn_reader.h"
 
 #define UNDO_MARKER_PREFIX CTL_IMPORT_PREFIX "undo:"
@@ -117,9 +118,10 @@ struct undo {
     uint32_t databases;       /* A bit for each one that --db selects. */
     struct slice save_prefix; /* Empty: losing values are not saved. */
     struct undo_run run;
-    bool is_resumed;    /* The marker of an interrupted run exists. */
-    bool is_repeated;   /* UNDO_SINCE: it does not, but the logs show an earlier run. */
-    bool was_completed; /* An earlier run of this command line has left nothing to do. */
+    bool is_resumed;        /* The marker of an interrupted run exists. */
+    bool is_repeated;       /* UNDO_SINCE: it does not, but the logs show an earlier run. */
+    bool was_completed;     /* An earlier run of this command line has left nothing to do. */
+    struct receipt receipt; /* Its note is twice run.start_ms, plus run.is_complete. */
     struct undo_since since;
     struct undo_filter *filter; /* NULL: all keys are selected. */
     char message[ERR_MESSAGE_SIZE];

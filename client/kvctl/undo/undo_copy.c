@@ -118,7 +118,7 @@ static void compare_key(void *context, const struct verifier_key *read)
     key->old_hash = (uint32_t)digest.content;
     key->is_distinctive = read->copy.size > DISTINCTIVE_SIZE;
     key->new_hash = (uint32_t)read->copy.content;
-    undo_repeat_classify(undo, database, key);
+    undo_repeat_classify(undo, database, read->key, key);
     undo->has_values |= key->exists && !key->is_changed;
 
     if (undo_conflicts_saves(undo, key)) {

@@ -188,7 +188,8 @@ static void note_flush(struct undo *undo, uint32_t at, const struct txn_part *pa
                                  !undo->is_planned;
     for (struct undo_walk walk = {0}; undo_plan_next(undo, &walk);) {
         if ((emptied >> walk.database & 1) == 0 ||
-            !txn_reader_owns(&undo->shards[at]->reader, walk.database, walk.name))
+            !txn_reader_owns(&undo->shards[at]->reader, walk.database, walk.name) ||
+            !follows_mistake(undo, at, part, walk.key))
             continue;
         walk.key->is_undone &= undo->kind == UNDO_SINCE; /* Its mistake has ended for good. */
         /* It does not change a key that the first flush has removed. */

@@ -5,6 +5,7 @@
 #include "client/kvctl/undo/undo_find.h"
 #include "client/kvctl/undo/undo_log.h"
 #include "client/kvctl/undo/undo_nodes.h"
+#include "storage/base/hash.h"
 
 static bool changes_selection(const struct undo *undo, struct txn_part part)
 {
@@ -12,6 +13,43 @@ static bool changes_selection(const struct undo *undo, struct txn_part part)
         if (ctl_import_includes(undo->import, change.database, change.key)) return true;
     }
     return ((part.flushed | part.swapped) & undo->databases) != 0;
+}
+
+/* ---- the receipt ----------------------------------------------------------------------------- */
+
+static void open_receipt(struct undo *undo)
+{
+    const uint64_t mistake[] = {undo->run.mistake_ms, undo->run.revision};
+    receipt_open(&undo->receipt, &undo->mirror.target, hash64(mistake, sizeof mistake));
+}
+
+void undo_repeat_begin(struct undo *undo)
+{
+    open_receipt(undo);
+    if (undo->is_resumed) return;
+    if (undo->receipt.exists) {
+        undo->run.start_ms = undo->receipt.note / 2;
+        undo->is_repeated = undo->run.is_own = true;
+    } else {
+        receipt_prepare(&undo->receipt);
+    }
+}
+
+void undo_repeat_record(struct undo *undo)
+{
+    if (undo->run.is_complete && !undo->receipt.is_prepared) receipt_prepare(&undo->receipt);
+    receipt_commit(&undo->receipt,
+                   (2 * undo->run.start_ms + undo->run.is_complete) & RECEIPT_NUMBER_MASK);
+}
+
+/* Whether an existing key may have been written since the first run began. */
+static bool may_be_newer(struct undo *undo, uint32_t database, struct slice name)
+{
+    if (!undo->receipt.exists) return true;
+    const struct resp_node *reply = target_try(
+        &undo->mirror.target, database,
+        TARGET_COMMAND("KV.NEWER", name, TARGET_NUMBER(undo->receipt.id)));
+    return reply->span < 3 || reply[1].integer != 0;
 }
 
 /* ---- the first run of `undo since` ----------------------------------------------------------- */
@@ -81,6 +119,7 @@ enum err undo_repeat_survey(struct undo *undo)
     if (err == OK && undo->since.first.start_ms != 0) {
         undo->run = undo->since.first;
         undo->is_repeated = true;
+        open_receipt(undo);
     }
     return err == OK && undo_has_run_before(undo) ? survey(undo) : err;
 }
@@ -112,6 +151,8 @@ enum err undo_repeat_find_completion(struct undo *undo)
         err = undo_nodes_read_retained(undo, at, 0, undo->shards[at]->source->last_index,
                                        undo_find_note_batch);
 
+    if (undo->kind != UNDO_SINCE) open_receipt(undo);
+    undo->was_completed = undo->receipt.exists && undo->receipt.note % 2 != 0;
     for (const struct keydir_entry *entry = keydir_seek(undo->batches, slice_text(""), &cursor);
          entry != NULL; entry = keydir_next(&cursor)) {
         struct undo_run run;
@@ -123,16 +164,19 @@ enum err undo_repeat_find_completion(struct undo *undo)
     return err;
 }
 
-void undo_repeat_classify(struct undo *undo, uint32_t database, struct undo_key *key)
+void undo_repeat_classify(struct undo *undo, uint32_t database, struct slice name,
+                          struct undo_key *key)
 {
     /* The key had its old state when that run ended, so it has changed even if no log shows it. */
     if (undo->was_completed && undo->gap_ms != 0 && key->state == UNDO_DIFFERENT)
         undo_plan_mark_changed(undo, key);
     if (!undo_compares_states(undo) || !undo_has_run_before(undo)) return;
 
-    /* An interrupted undo has probably not reached an absent key yet. Any other may have a client's value. */
+    /* An interrupted undo has probably not reached an absent key yet. */
     const bool lacks_later_log = undo->gap_end_ms >= undo->run.start_ms;
-    if (lacks_later_log && (key->exists || undo->is_repeated)) undo_plan_mark_changed(undo, key);
+    if (lacks_later_log && !key->is_changed &&
+        (key->exists ? may_be_newer(undo, database, name) : undo->is_repeated))
+        undo_plan_mark_changed(undo, key);
 
     const bool may_have_lost_value = (undo->since.flushed >> database & 1) != 0 ||
                                      undo->gap_end_ms != 0;
