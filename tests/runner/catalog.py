@@ -53,7 +53,7 @@ PROGRAM_PARTS = {
     "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|ship|network|input"
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy)",
     "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|archive.*|shard_backup|doctor|autopilot)",
-    "cluster.operations": "cluster-(undo.*|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
+    "cluster.operations": "cluster-(undo.*|kvctl_commands|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
     "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
                      "|shard_.*|placement_rules|json_tools|string_tools|top|page|kvbench|advice|administration|securing)",
     "cluster.features": "cluster-.*",
@@ -86,13 +86,13 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
             "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",
             "stream_retries": "release-0.4", "upgrade_0_5": "release-0.5", "upgrade_expiry": "release-0.5",
-            "abandon_0_5": "release-0.5"}
+            "abandon_0_5": "release-0.5", "kvctl_commands": "release-0.5"}
 
 # The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
 # tests with real processes, and shards have their own threads only there.
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
-              "|retention|undo|undo_conflicts|undo_history|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
+              "|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
 SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search"
 SERVER_UNDER_ASAN = "encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
