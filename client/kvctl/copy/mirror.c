@@ -153,10 +153,8 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
         return false;
     }
     mirror_assume_keys(mirror);
-    if (mirror->import->prunes || !mirror_is_ok(mirror)) {
-        mirror_unload(mirror);
-        return false;
-    }
+    /* The full copy of --prune uses the state that is loaded now. */
+    if (mirror->import->prunes || !mirror_is_ok(mirror)) return false;
 
     mirror_begin_writing(mirror);
     mirror->has_stale_expiries = true;
