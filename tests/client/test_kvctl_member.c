@@ -132,13 +132,14 @@ TEST(kvctl, who_adds_a_node_is_told_how_to_start_it)
     fake_start(&fake);
     fake_step(&fake, FAKE_REPLY, TWO);
     fake_step(&fake, FAKE_REPLY, ANSWER("ok", "c is expected"));
+    fake_step(&fake, FAKE_REPLY, "*0\r\n"); /* No encryption key. */
     struct result result = RUN(&fake, "member", "add", "c", "c:2", "--learner");
     (void)snprintf(want, sizeof want,
                    "c is expected:\n\n  kvnode --name c --peer c:2 --client HOST:PORT --data DIR "
                    "--join %s\n",
                    fake.address);
     expect(&result, 0, want, "");
-    expect_log(&fake, "KV.MEMBER LIST\nKV.MEMBER ADD c c:2 LEARNER\n");
+    expect_log(&fake, "KV.MEMBER LIST\nKV.MEMBER ADD c c:2 LEARNER\nKV.STATUS\n");
     fake_step(&fake, FAKE_REPLY, TWO);
     fake_step(&fake, FAKE_REPLY, ANSWER("ok", "b is expected"));
     /* The one that goes has the name still. */
