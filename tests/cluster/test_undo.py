@@ -324,7 +324,10 @@ class Imports(unittest.TestCase):
                 return start_kvctl(target, "import", url, *options, environment={"TMPDIR": str(temporary)})
 
             for number in (signal.SIGTERM, signal.SIGKILL):
+                log = Path(standby.directory, "kvctl.log")
+                log.write_text("")
                 follower = start_import(standby, "--follow", "--prune")
+                wait_until("kvctl follows", lambda log=log: "following changes" in log.read_text(), 60)
                 store = wait_until("a temporary store", lambda: list(temporary.glob("*/RESTORING")), 60)[0].parent
                 self.assertEqual(store.stat().st_mode & 0o777, 0o700)
                 self.assertEqual(start_import(cluster).wait(60 * harness.SLOW), 0)
