@@ -11,6 +11,7 @@
 #define KEY(name) slice_of(RESERVED_PREFIX name, sizeof RESERVED_PREFIX name - 1)
 #define LEVEL_KEY KEY("level")
 #define BASELINE_KEY KEY("level-supported")
+#define ASSUMED_KEY KEY("level-assumed")
 #define NO_RECORD (-1)
 
 static uint8_t higher_of(uint8_t first, uint8_t second)
@@ -118,21 +119,42 @@ static struct cluster_baseline infer_baseline(const struct shard *shard)
     return (struct cluster_baseline){WIRE_LEVEL_CHUNKS, BASELINE_ASSUMED};
 }
 
+bool cluster_version_shows_8(const struct shard *shard)
+{
+    return shard->store != NULL && cluster_version_logged(shard) == WIRE_LEVEL_CHUNKS &&
+           applied_level(shard, ASSUMED_KEY) < WIRE_LEVEL_CHUNKS;
+}
+
 struct cluster_baseline cluster_version_baseline(const struct shard *shard)
 {
-    const struct cluster_baseline root = shard->version.root;
+    struct cluster_baseline root = shard->version.root;
     const uint8_t logged = cluster_version_logged(shard);
     /* No baseline is higher. Other shards get a finalized version through their own logs. */
-    if (logged >= WIRE_LEVEL_CHUNKS || finalizes_itself(shard))
+    if (logged > WIRE_LEVEL_CHUNKS || cluster_version_shows_8(shard) || finalizes_itself(shard))
         return (struct cluster_baseline){WIRE_LEVEL_CHUNKS, BASELINE_RECORDED};
-    if (shard->id != 0 && root.source == BASELINE_RECORDED) return root;
+    if (shard->id != 0 && root.source == BASELINE_RECORDED) {
+        if (logged == WIRE_LEVEL_CHUNKS) root.level = logged;
+        return root;
+    }
 
     const int level = applied_level(shard, BASELINE_KEY);
     struct cluster_baseline baseline = {(uint8_t)level, BASELINE_RECORDED};
     if (level == NO_RECORD || level >= WIRE_LEVEL_FINALIZE)
         baseline = shard->id == 0 ? infer_baseline(shard) : root;
     baseline.level = higher_of(baseline.level, logged);
+    if (baseline.level == WIRE_LEVEL_CHUNKS && applied_level(shard, ASSUMED_KEY) != NO_RECORD)
+        baseline.source = BASELINE_ASSUMED;
+    if (baseline.source == BASELINE_ASSUMED && shard->version.any_shard_shows_8)
+        baseline.source = BASELINE_RECORDED;
     return baseline;
+}
+
+/* Call before logging a record that would pass for one of release 0.5. @used is the level in use afterwards. */
+static void keep_assumed(struct shard *shard, uint8_t used)
+{
+    if (cluster_version_baseline(shard).source == BASELINE_ASSUMED &&
+        (shard->is_sharded || !is_empty(shard)) && newest_level(shard, ASSUMED_KEY) < used)
+        log_level(shard, ASSUMED_KEY, used);
 }
 
 /* Returns the baseline to log now, or NO_RECORD. */
@@ -150,6 +172,7 @@ static int unlogged_baseline(const struct shard *shard)
 void cluster_version_keep_baseline(struct shard *shard)
 {
     const int level = unlogged_baseline(shard);
+    if (level == WIRE_LEVEL_CHUNKS) keep_assumed(shard, cluster_version_logged(shard));
     if (level != NO_RECORD) log_level(shard, BASELINE_KEY, (uint8_t)level);
 }
 
@@ -186,10 +209,9 @@ bool cluster_version_has(const struct shard *shard, uint8_t level)
 bool cluster_version_prefers_8(const struct shard *shard)
 {
     if (!cluster_version_has(shard, WIRE_LEVEL_CHUNKS)) return false;
-    if (shard->version.logged >= WIRE_LEVEL_CHUNKS ||
-        cluster_version_logged(shard) >= WIRE_LEVEL_CHUNKS)
-        return true;
-    return shard->config->string_chunk_size != 0 &&
+    if (shard->version.logged > WIRE_LEVEL_CHUNKS) return true;
+    return (shard->config->string_chunk_size != 0 ||
+            cluster_version_logged(shard) >= WIRE_LEVEL_CHUNKS) &&
            cluster_version_baseline(shard).source != BASELINE_ASSUMED;
 }
 
@@ -264,6 +286,9 @@ void cluster_version_turn(struct shard *shard)
         if (!version->is_unlogged) cluster_version_finalize(shard);
         return;
     }
-    if (wanted != 0 && wanted > newest_level(shard, LEVEL_KEY)) log_level(shard, LEVEL_KEY, wanted);
+    if (wanted != 0 && wanted > newest_level(shard, LEVEL_KEY)) {
+        if (wanted == WIRE_LEVEL_CHUNKS) keep_assumed(shard, wanted);
+        log_level(shard, LEVEL_KEY, wanted);
+    }
     if (shard_ready(shard) && must_log_baseline(shard)) cluster_version_keep_baseline(shard);
 }
