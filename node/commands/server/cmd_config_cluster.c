@@ -19,6 +19,7 @@
 
 #define TOO_OLD_TEXT                                                                               \
     "hnsw requires that all members run release 0.5 or later: " CLUSTER_VERSION_ADVICE
+#define UNFINALIZED_TEXT "data-layout requires cluster version 9: " CLUSTER_VERSION_ADVICE
 #define START_TIMEOUT_MS 2000u
 #define STORE_TIMEOUT_MS 5000u
 
@@ -140,8 +141,9 @@ void cmd_config_change(struct eval *eval)
     }
     const uint8_t level = cluster_options_level(eval->shard, &values);
     if (level != 0) {
-        const char *error = level == WIRE_LEVEL_LARGE ? "ERR " BUDGET_TOO_OLD_TEXT
-                                                      : "ERR " TOO_OLD_TEXT;
+        const char *error = level == WIRE_LEVEL_LARGE    ? "ERR " BUDGET_TOO_OLD_TEXT
+                            : level == WIRE_LEVEL_CHUNKS ? "ERR " TOO_OLD_TEXT
+                                                         : "ERR " UNFINALIZED_TEXT;
         if (!eval_requires_level(eval, level, error)) return;
         cluster_options_commit(eval, &values);
         eviction_note_change(eval->shard);
