@@ -41,14 +41,24 @@ static uint64_t level_of_release(const char *release)
 
 /* ---- status ---------------------------------------------------------------------------------- */
 
+/* Release 0.4 reports itself as 0.3.0, but knows the JSON commands. An arity error needs no permission. */
+static bool knows_json(struct kv *kv)
+{
+    const struct kv_reply *reply = NULL;
+    return ctl_query(kv, "JSON.TYPE", NULL, &reply) != KV_OK &&
+           strstr(kv_message(kv), "wrong number of arguments") != NULL;
+}
+
 /* For a cluster whose node at hand is too old to report its version. */
-static void derive_version(const struct kv_cluster *cluster, struct ctl_version *version)
+static void derive_version(const struct kv_cluster *cluster, bool has_json,
+                           struct ctl_version *version)
 {
     version->active = WIRE_LEVEL;
     version->can_roll_back = true;
     for (size_t i = 0; i < cluster->node_count; i++) {
         if (cluster->nodes[i].version[0] == 0) continue;
-        const uint64_t level = level_of_release(cluster->nodes[i].version);
+        uint64_t level = level_of_release(cluster->nodes[i].version);
+        if (level == WIRE_LEVEL_LARGE && has_json) level = WIRE_LEVEL_JSON;
         if (level < version->active) version->active = level;
         if (level > version->supported) version->supported = level;
     }
@@ -101,9 +111,10 @@ enum ctl_exit ctl_upgrade_status(struct ctl *ctl, const struct ctl_args *args)
     (void)args;
     const enum kv_err barrier = ctl_sync_barrier(ctl);
     enum kv_err err = ctl_version_ask(ctl->kv, &version);
+    const bool has_json = err == KV_OK && version.supported == 0 && knows_json(ctl->kv);
     if (err == KV_OK) err = kv_status(ctl->kv, &cluster);
     if (err != KV_OK) return ctl_failed(ctl, err);
-    if (version.supported == 0) derive_version(&cluster, &version);
+    if (version.supported == 0) derive_version(&cluster, has_json, &version);
 
     if (ctl->json) {
         put_status_json(&cluster, &version);

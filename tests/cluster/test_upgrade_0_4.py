@@ -58,6 +58,10 @@ class Unsharded(RollingUpgrade):
             self.assertRegex(done.stderr, "newer|an effect that cannot be read")
             self.assertFalse(os.path.exists(out))
 
+    def test_upgrade_status_does_not_take_0_4_for_0_3(self):
+        with cluster_of(RELEASE_0_4) as cluster:
+            self.assertIn("to release 0.4", cluster.start().kvctl("upgrade", "status").stdout)
+
     def test_chunked_strings_wait_for_the_last_upgrade_and_prevent_a_downgrade(self):
         with cluster_of(TODAY, TODAY, RELEASE_0_4, **PATIENT) as cluster:
             leader, follower, last = cluster.start().nodes
