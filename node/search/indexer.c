@@ -622,11 +622,13 @@ void indexer_tick(struct core *core)
     checkpoint_tick(indexer);
 
     /* Other keys, other shards and the limit change the free memory without any work for the indexer. */
-    const bool counted_all = indexer->counts_all;
-    indexer->counts_all = cluster_version_active(core->shard) == WIRE_LEVEL_CHUNKS &&
-                          cluster_version_prefers_8(core->shard);
+    const uint8_t counted_from = indexer->counts_all_from;
+    indexer->counts_all_from = 0;
+    if (cluster_version_active(core->shard) == WIRE_LEVEL_CHUNKS)
+        indexer->counts_all_from = cluster_version_prefers_8(core->shard) ? SCHEMA_VERSION_1
+                                                                          : SCHEMA_VERSION_2;
     store_changes(core->shard->store)->is_due |= indexer_fit_vectors(indexer) ||
-                                                 indexer->counts_all != counted_all;
+                                                 indexer->counts_all_from != counted_from;
     store_changes(core->shard->store)->is_due |= indexer->writer.stage != CHECKPOINT_IDLE;
 }
 

@@ -207,7 +207,7 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
                                 .index = index,
                                 .effect = effect,
                                 .counted = {&indexer->counted_hashes, growth->search_id ^ owner->id,
-                                            0, indexer->counts_all},
+                                            0, indexer_counts_all(indexer, owner)},
                                 .units = *units};
     estimate.context = (struct document_context){&estimate.arena, charge, &estimate};
     estimate.hash = (struct hash_source){.storage_id = shard->storage_id,

@@ -55,8 +55,9 @@ struct indexer {
     struct buf record_key;
     struct checkpoint_writer writer;
     bool has_waiters;
-    /* A member may run release 0.5 or return to it, where all memory of an index counts toward the limit. */
-    bool counts_all;
+    /* A member may run release 0.5 or return to it, where all memory of an index counts toward the limit. This
+     * applies to indexes of this enum schema_version and later, since others may be from release 0.4; 0: to none. */
+    uint8_t counts_all_from;
 
     /* The fiber, and what it holds while it is paused. */
     struct fiber *fiber;
@@ -86,6 +87,7 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
 
 /* The memory of @index that counts toward the limit. */
 uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexer_index *index);
+bool indexer_counts_all(const struct indexer *indexer, const struct indexer_index *index);
 /* True if indexer.draft may become the document of @key. May pause. */
 bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *index,
                         struct slice key);

@@ -9,12 +9,18 @@
 
 #define EXEMPT_SHARE 16u
 
+bool indexer_counts_all(const struct indexer *indexer, const struct indexer_index *index)
+{
+    return indexer->counts_all_from != 0 &&
+           index->contents.schema.version >= indexer->counts_all_from;
+}
+
 /* An index that release 0.4 could have built counts as it did there. The rest comes out of the memory for buffers, so
  * it is bounded. */
 uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexer_index *index)
 {
     const struct search_index *contents = &index->contents;
-    if (indexer->counts_all) return search_index_size(contents);
+    if (indexer_counts_all(indexer, index)) return search_index_size(contents);
     const uint64_t size = search_index_size(contents) - search_vectors_size(contents);
     const uint64_t exempt_max = contents->schema.version == SCHEMA_VERSION_1 ? size / EXEMPT_SHARE
                                                                              : 0;
@@ -42,7 +48,7 @@ bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *ind
 {
     if (has_memory(indexer, index, search_index_cost_max(&indexer->draft))) return true;
     struct search_counted counted = {&indexer->counted_hashes, ++indexer->counted_seed, 0,
-                                     indexer->counts_all};
+                                     indexer_counts_all(indexer, index)};
     const uint64_t cost = search_index_cost(&indexer->context, &index->contents, key,
                                             &indexer->draft, &counted);
     return cost + counted.size == 0 || has_memory(indexer, index, cost + counted.size);

@@ -105,7 +105,7 @@ bool indexer_fit_vectors(const struct indexer *indexer)
 {
     const struct shard *shard = indexer->core->shard;
     /* Writes may exceed the limit a little, which must not cost a full node the tables that it has paid for. */
-    const uint64_t margin = indexer->counts_all ? node_limit(shard) / 64 : 0;
+    const uint64_t margin = indexer->counts_all_from != 0 ? node_limit(shard) / 64 : 0;
     if (node_usage(indexer) > node_limit(shard) + margin) drop_largest(indexer);
     INDEXER_EACH(index, &indexer->indexes)
     {
