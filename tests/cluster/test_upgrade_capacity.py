@@ -3,6 +3,7 @@
 
 import os
 import random
+import shutil
 import struct
 import time
 import unittest
@@ -10,7 +11,7 @@ import unittest
 import harness
 from harness import Cluster, Mount, wait_until
 from sharding import ShardedCluster
-from test_upgrade import TODAY, build_release, replace
+from test_upgrade import TODAY, build_release, kvctl, replace
 
 MIB = 1 << 20
 LOG = "".join(f'{{"ts":{1770000000 + n},"event":"page_view","path":"/products/{n * n % 97}"}}\n' for n in range(400))
@@ -40,13 +41,13 @@ def vector(n):
 class Upgrade(unittest.TestCase):
     release = ""
 
-    def start(self, cluster=None, **options):
+    def start(self, cluster=None, uses_chunks=True, **options):
         self.old = os.path.join(harness.TOP, f"build/release-{self.release}/bin")
         self.cluster = self.enterContext(cluster or Cluster(1, start=False, memory_limit="128mb", **options))
         for node in self.cluster.nodes:
             node.bin = self.old
         self.node = self.cluster.start().nodes[0]
-        if self.release == "0.5":  # A single node shows its release only by the formats that it has used.
+        if self.release == "0.5" and uses_chunks:  # A single node shows its release only by the formats that it has used.
             wait_until("chunks are in use", lambda: self.node.call("SETBIT", "far", 1 << 31, 1) in (0, 1))
 
     def send(self, commands):
@@ -191,9 +192,64 @@ class From04(Limits, Upgrade):
         time.sleep(0.2)
         self.assertEqual(801, self.node.call("DBSIZE"))
 
+    def rewrite_logs(self):
+        self.send_each(lambda n: [("DEL", n), ("APPEND", n, LOG[:1000]), ("APPEND", n, LOG[1000:])], range(100))
+
+    def start_with_logs(self, cluster=None):
+        self.start(cluster)
+        self.rewrite_logs()
+        time.sleep(1.2)
+        self.node.call("KV.BUDGET", 0, "MAXBYTES", self.stored_size() * 3 // 2, "POLICY", "noeviction")
+
+    def test_a_new_search_index_does_not_change_the_layout(self):
+        self.start_with_logs(ShardedCluster(1, shards=2, split=[0], start=False))
+        self.restart(TODAY)
+        self.send([("FT.CREATE", "i", "SCHEMA", "t", "TEXT"), ("SETBIT", "{a}", 1 << 31, 1), ("SETBIT", "{b}", 1 << 31, 1)])
+        self.upgrade(self.rewrite_logs)
+
+    def test_a_new_member_does_not_change_the_layout(self):
+        self.start_with_logs()
+        self.restart(TODAY)
+        new = self.cluster.joiner("node2")
+        self.cluster.member("ADD", new.name, f"{new.host}:{new.peer_port}", "LEARNER")
+        new.start().wait_serving(60)
+        self.upgrade(self.rewrite_logs)
+
+    def test_a_restore_on_several_nodes_does_not_change_the_layout(self):
+        self.start_with_logs(Cluster(3, start=False))
+        backup = os.path.join(self.cluster.directory, "backup")
+        kvctl(self.old, "--nodes", f"{self.node.host}:{self.node.client_port}", "backup", "save", backup)
+        for node in self.cluster.nodes:
+            node.kill()
+            node.bin = TODAY
+            shutil.rmtree(node.data)
+            kvctl(TODAY, "backup", "restore", backup, "--data", node.data, "--name", node.name,
+                  "--cluster", node.options["cluster"])
+        self.cluster.start()
+        self.upgrade(self.rewrite_logs)
+
 
 class From05(Limits, Upgrade):
     release = "0.5"
+
+    def test_sparse_bitmaps_outside_shard_0_keep_their_chunks(self):
+        def application():
+            self.send_each(lambda n: [("DEL", f"{{far}}{n}"), ("SETBIT", f"{{far}}{n}", 20_000_000, 1)], range(40))
+
+        self.start(ShardedCluster(1, shards=2, start=False), uses_chunks=False)
+        self.cluster.run("MOVE", 0, 1)
+        application()
+        self.node.call("KV.BUDGET", 0, "MAXBYTES", "20kb", "POLICY", "noeviction")
+        self.upgrade(application)
+
+    def test_an_index_that_was_created_before_finalizing_fits_after_a_rollback(self):
+        self.start(uses_chunks=False)
+        self.node.call("SET", "old", 1)
+        self.restart(TODAY)
+        self.node.call(*"FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 768 DISTANCE_METRIC L2".split())
+        count = self.fill_index(lambda n: [("HSET", n, "v", vector(n))], 0.98, COUNT)
+        self.restart(self.old)
+        self.assertEqual([count], self.node.call(*COUNT, timeout=60))
 
     def test_vectors_that_were_added_before_finalizing_fit_after_a_rollback(self):
         self.start()

@@ -34,6 +34,8 @@ void control_status_report(struct core *core)
         report.flags |= shard->transfer_target != 0 ? GOSSIP_YIELDED | GOSSIP_CHOSEN
                                                     : GOSSIP_YIELDED;
     if (shard->store != NULL && store_nospace(shard->store)) report.flags |= GOSSIP_NOSPACE;
+    if (shard->version.logged == WIRE_LEVEL_CHUNKS && cluster_version_shows_8(shard))
+        report.flags |= GOSSIP_SHOWS_8;
     if (shard->was_ready) {
         report.flags |= GOSSIP_LEADER;
         report.promoted_id = control->promoted_id;
@@ -152,6 +154,14 @@ static void publish_controller(struct core *core, const struct control_root *roo
                                   (root->nodes[i].report.flags & GOSSIP_AUTOPILOT_OFF) != 0;
 }
 
+static bool any_shard_shows_8(const struct control_root *root)
+{
+    for (uint32_t i = 0; i < SHARD_NODES_MAX; i++)
+        for (uint32_t shard = 1; root->nodes[i].id != 0 && shard < SHARDS_MAX; shard++)
+            if ((root->nodes[i].report.replicas[shard].flags & GOSSIP_SHOWS_8) != 0) return true;
+    return false;
+}
+
 static void summarize(struct core *core, struct control_root *root)
 {
     const struct sharding *sharding = core->sharding;
@@ -159,6 +169,7 @@ static void summarize(struct core *core, struct control_root *root)
     struct shard_status status = {.baseline_level = baseline.level,
                                   .baseline_source = baseline.source};
     for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) status.nodes[i] = root->nodes[i].id;
+    core->shard->version.any_shard_shows_8 = any_shard_shows_8(root);
     summarize_shard(root, sharding->map, 0, &status);
     const struct gossip_node *leader = control_status_of(core, status.leaders[0]);
     publish_controller(core, root, leader);

@@ -23,6 +23,7 @@ enum gossip_flag {
     GOSSIP_NO_ROOM = 16, /* The replica is stopped, because it has outgrown its node. */
     GOSSIP_CHOSEN = 32,  /* As GOSSIP_YIELDED, and the operator named the new leader. */
     GOSSIP_NOSPACE = 64, /* The replica's disk is full. Release 0.4 does not report this. */
+    GOSSIP_SHOWS_8 = 128, /* cluster_version_shows_8(). Release 0.5 does not report this. */
 };
 
 enum gossip_node_flag { GOSSIP_HAS_AUTOPILOT = 1, GOSSIP_AUTOPILOT_OFF = 2 };
