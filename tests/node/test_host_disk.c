@@ -693,6 +693,7 @@ TEST(host_disk, too_many_open_files_are_not_taken_for_a_failing_disk)
     const enum err opened = disk->open(disk->context, "a", false, &file);
     const enum err created = disk->create(disk->context, "b", 4096, text("x"), &file);
     const enum err replaced = disk->replace(disk->context, "a", text("y"));
+    const enum err renamed = disk->rename(disk->context, "a", "c");
     const enum err listed = disk->list(disk->context, "", &names);
     /* F17: what is submitted is refused as on a full disk, and tried again by its submitter. */
     struct disk_op ops[2];
@@ -712,6 +713,7 @@ TEST(host_disk, too_many_open_files_are_not_taken_for_a_failing_disk)
     EXPECT_EQ(opened, ERR_HANDLES);
     EXPECT_EQ(created, ERR_HANDLES);
     EXPECT_EQ(replaced, ERR_HANDLES);
+    EXPECT_EQ(renamed, ERR_HANDLES);
     EXPECT_EQ(listed, ERR_HANDLES);
     expect_content(&fixture, "a", text("x"));
     stop(&fixture);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/server/host/host_files.h"
@@ -66,6 +67,47 @@ static int number_in(struct fixture *f, int at)
     EXPECT_EQ(pread(handle, &number, sizeof number, 0), sizeof number);
     host_files_release(&f->files, f->list[at]);
     return number;
+}
+
+struct racer {
+    struct fixture *fixture;
+    enum err err;
+};
+
+static void *acquire_first(void *argument)
+{
+    struct racer *racer = argument;
+    struct fixture *f = racer->fixture;
+    if (host_files_acquire(&f->files, f->list[0], false, &racer->err) >= 0)
+        host_files_release(&f->files, f->list[0]);
+    return NULL;
+}
+
+/* A FIFO stands for the re-encrypted copy, and holds the reader in open(). */
+TEST(host_files, a_reader_survives_a_replacement_while_it_reopens_the_file)
+{
+    struct fixture f;
+    struct racer racer = {.fixture = &f};
+    pthread_t thread;
+    start(&f);
+    const int folder = f.files.folder;
+    EXPECT_EQ(f.files.list[f.list[0]].handle, -1);
+    f.files.list[f.list[0]].flags = O_RDONLY | O_CLOEXEC;
+    EXPECT_EQ(mkfifoat(folder, "copy", 0600), 0);
+    EXPECT_EQ(renameat(folder, "f0", folder, "original"), 0);
+    EXPECT_EQ(linkat(folder, "copy", folder, "f0", 0), 0);
+    EXPECT_EQ(pthread_create(&thread, NULL, acquire_first, &racer), 0);
+    (void)usleep(100000);
+
+    EXPECT_EQ(renameat(folder, "original", folder, "f0"), 0);
+    host_files_before_unlink(&f.files, "f0");
+    EXPECT_EQ(renameat(folder, "copy", folder, "f0"), 0);
+    const int writer = openat(folder, "f0", FLAGS);
+    EXPECT_EQ(pthread_join(thread, NULL), 0);
+    EXPECT_EQ(close(writer), 0);
+    EXPECT_EQ(racer.err, OK);
+    EXPECT_EQ(number_in(&f, 0), 0);
+    stop(&f);
 }
 
 TEST(host_files, few_are_open_and_all_can_be_used)

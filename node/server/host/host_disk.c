@@ -342,10 +342,14 @@ static enum err disk_rename(void *context, const char *from, const char *to)
     WATCHED(disk, "the renaming of a file");
     check_name(from);
     check_name(to);
+    /* First, as in disk_replace(): a lack of descriptors must not leave a rename that a power cut undoes. */
+    const int folder = open_parent(disk, to);
+    if (folder < 0) return err_of_errno(errno);
     host_files_before_unlink(&disk->files, from);
     host_files_before_unlink(&disk->files, to);
-    if (renameat(disk->folder, from, disk->folder, to) != 0) return err_of_errno(errno);
-    const enum err err = sync_parent(disk, to);
+    enum err err = result_of(renameat(disk->folder, from, disk->folder, to));
+    if (err == OK) err = sync_all(folder);
+    (void)close(folder);
     return err != OK ? err : sync_parent(disk, from);
 }
 

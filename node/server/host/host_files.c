@@ -186,7 +186,8 @@ static enum err reopen(struct host_files *files, disk_file file)
     } else if (handle >= 0) {
         (void)close(handle);
     }
-    return err;
+    /* Another thread may have reopened the file, and then replaced or removed it. */
+    return one->handle >= 0 ? OK : err;
 }
 
 int host_files_acquire(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err)
