@@ -504,7 +504,8 @@ static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
     if (split != NULL) {
         (void)snprintf(split->advice, sizeof split->advice,
                        "%u voters are running but cannot reach each other. Check the network and "
-                       "the firewalls between their peer addresses.",
+                       "the firewalls between their peer addresses. If those have changed, start "
+                       "every node with a --cluster that lists the new ones.",
                        up_count);
         return false;
     }

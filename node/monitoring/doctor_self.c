@@ -7,6 +7,7 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/replication/peering.h"
+#include "node/replication/rejoin.h"
 #include "node/replication/repair/integrity.h"
 #include "node/search/indexer.h"
 #include "node/server/acl/login.h"
@@ -130,8 +131,11 @@ static void check_corruption(struct core *core)
         const uint64_t since_ms = quarantine->since_ms;
         doctor_observe(core, DOCTOR_QUARANTINED, FINDING_WARNING, NULL,
                        core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
-                       "Keep the other members running; the quarantine ends "
-                       "automatically. Then check the disk (`dmesg`, `smartctl`).",
+                       rejoin_is_cause(&quarantine->fault)
+                           ? "Stop the copy, and keep the other members running; the quarantine "
+                             "ends automatically."
+                           : "Keep the other members running; the quarantine ends "
+                             "automatically. Then check the disk (`dmesg`, `smartctl`).",
                        "The member has lost data (%s: %s) and is resyncing from the others; it has "
                        "reached index %" PRIu64 ". It does not vote until it has caught up.",
                        quarantine->fault.file, quarantine->fault.what,
@@ -154,7 +158,9 @@ static void check_past_corruption(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const struct damage *damage = store_damage(core->shard->store);
-    const bool is_damaged = damage->count > 0 || loss_quarantined(core->shard);
+    const bool is_damaged = damage->count > 0 ||
+                            (loss_quarantined(core->shard) &&
+                             !rejoin_is_cause(&core->integrity->loss.quarantine.fault));
     /* The counters restart when the store is reopened. */
     if (is_damaged || damage->found_count > doctor->damage_count) doctor->damaged_ms = core->now_ms;
     doctor->damage_count = damage->found_count;

@@ -54,11 +54,17 @@ void claim_answered(struct core *core, const struct peer *peer, uint64_t number)
 bool claim_may_displace(const struct core *core, const struct peer *peer)
 {
     const struct peers *peers = core->peers;
-    if (!peer->is_unlisted || peers->self_quarantined || peers->self_refused) return false;
-    uint32_t count = peers->self_votes == PEER_VOTES_BOTH;
-    for (const struct peer *other = peers->list; other < peers->list + peers->count; other++)
-        count += other != peer && other->votes == PEER_VOTES_BOTH && peer_is_sound(other);
-    return 2 * count > peers_voters(peers) || peers_pair(peers) == peer->identity.node_id;
+    if (!peer->is_unlisted) return false;
+    const bool is_sound = !peers->self_quarantined && !peers->self_refused;
+    if (peers_pair(peers) == peer->identity.node_id) return is_sound;
+
+    /* A node that waits to rejoin must make offers too, or two such nodes would wait for each other. */
+    uint32_t count = is_sound && peers->self_votes == PEER_VOTES_BOTH;
+    for (const struct peer *other = peers->list; other < peers->list + peers->count; other++) {
+        count += other != peer && other->votes == PEER_VOTES_BOTH &&
+                 (peer_is_sound(other) || other->offer_received.term != 0);
+    }
+    return 2 * count > peers_voters(peers);
 }
 
 bool claim_is_probing(const struct core *core, const struct peer *peer)
@@ -103,15 +109,18 @@ static const char *objection_to_move(const struct core *core, const struct core_
     /* The host dials the source of a connection only in place of a host name, which may be cached. */
     if (announces_listed(peer, claimant))
         return listed_is_numeric(peer->listed_address) ? "it announces no other address" : NULL;
+    /* It cannot tell whom the others have admitted, and would refuse an original that they need. */
+    if (peers->self_refused) return "this node is refused itself";
 
     /* If these are copies, the remaining voters must suffice to resynchronize the originals. */
     uint32_t count = 1;
     for (const struct peer *other = peers->list; other < peers->list + peers->count; other++) {
-        count += other != peer && other->votes != 0 && other->is_unlisted &&
-                 (!other->is_known || !announces_listed(other, &other->identity));
+        const bool has_moved = other->is_unlisted &&
+                               (!other->is_known || !announces_listed(other, &other->identity));
+        count += other != peer && other->votes != 0 && (has_moved || other->is_outdated);
     }
     const bool is_minority = count == 1 || peer->votes == 0 || 2 * count < peers_voters(peers);
-    return is_minority ? NULL : "another member's new address is not listed yet";
+    return is_minority ? NULL : "another member is refused or not at its address";
 }
 
 static void advance(const struct core *core, struct claim_hold *hold, const struct peer *peer)

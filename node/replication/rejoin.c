@@ -8,6 +8,8 @@
 #include "raft/guard.h"
 #include "storage/store_disk.h"
 
+#define FAULT_TEXT "another copy of this directory may have acted as this member"
+
 struct consent {
     uint64_t term;        /* The highest of all members. */
     uint64_t incarnation; /* The highest that a member has seen under this replica's id. */
@@ -47,9 +49,7 @@ static bool collect(const struct core *core, struct consent *consent)
 static void begin(struct core *core, const struct consent *consent)
 {
     static const struct damage_fault fault = {
-        .kind = DAMAGE_STATE,
-        .file = "identity",
-        .what = "another copy of this directory may have acted as this member"};
+        .kind = DAMAGE_STATE, .file = "identity", .what = FAULT_TEXT};
     CHECK(core->peers->self_refused);
     for (uint32_t i = 0; i < core->peers->count; i++)
         core->peers->list[i].offer_received = (struct peer_offer){0};
@@ -66,6 +66,11 @@ static void finish(struct core *core)
     core->peering->is_rejoining = false;
     logger_write(core, CONFIG_INFO, "directory_accepted",
                  "all members accept this node again: it votes once it has resynced");
+}
+
+bool rejoin_is_cause(const struct damage_fault *fault)
+{
+    return strcmp(fault->what, FAULT_TEXT) == 0;
 }
 
 void rejoin_tick(struct core *core)

@@ -11,8 +11,13 @@
 #ifndef KV_REPLICATION_REJOIN_H
 #define KV_REPLICATION_REJOIN_H
 
-struct core;
+#include <stdbool.h>
 
+struct core;
+struct damage_fault;
+
+/* True if the quarantine with @fault is that of step 2, and so no sign of a bad disk. */
+bool rejoin_is_cause(const struct damage_fault *fault);
 /* Call periodically. */
 void rejoin_tick(struct core *core);
 

@@ -3,6 +3,7 @@
 
 import os
 import shutil
+import time
 import unittest
 
 import harness
@@ -114,6 +115,52 @@ class Copies(Case):
         leader.kill()
         self.expect(original, b"new")
         write(original, "last")
+        self.assertNotIn("Check the disk", self.cluster.kvctl("doctor").stdout)
+
+    def displace(self, original, *witnesses):
+        """Stops a node, and lets the witnesses admit a copy of it, which is then stopped too."""
+        original.kill()
+        copy = self.copy(original).start()
+        for node in witnesses:
+            wait_log(node, f"{copy.name} is at {copy.host}:{copy.peer_port}")
+        copy.kill()
+
+    def expect_no_second_copy(self, refused, last):
+        """Admitting a copy of the stopped node `last` would leave two of three originals refused."""
+        copy = self.copy(last).start()
+        wait_log(copy, "connected to")
+        time.sleep(4)  # Twice as long as an admission takes.
+        copy.kill()
+        self.expect(last.start(), b"old")
+        wait_log(refused, "the quarantine is over")
+        self.assertNotIn("neither votes", last.log())
+
+    def test_a_refused_original_admits_no_copy(self):
+        first, refused, last = self.start(Cluster(**SMALL))
+        last.kill()
+        self.displace(refused, first)
+        wait_log(refused.start(), "neither votes")
+        self.expect_no_second_copy(refused, last)
+
+    def test_the_peer_of_a_refused_original_admits_no_copy(self):
+        first, refused, last = self.start(Cluster(**SMALL))
+        first.kill()
+        self.displace(refused, last)
+        wait_log(refused.start(), "neither votes")
+        last.kill()
+        first.start()
+        self.expect_no_second_copy(refused, last)
+
+    def test_two_refused_originals_do_not_wait_for_each_other(self):
+        *others, second, first = self.start(Cluster(5, **SMALL))
+        self.displace(first, second, *others)
+        self.displace(second, *others)
+        wait_log(second.start(), "neither votes")
+        for node in first.start(), second:
+            wait_log(node, "the quarantine is over")
+        for node in others[:2]:
+            node.kill()
+        self.expect(first, b"old")
 
     def test_a_refused_copy_becomes_the_member_when_its_address_is_listed(self):
         leader, original, _ = self.start(Cluster(**SMALL))
@@ -140,6 +187,11 @@ class Addresses(Case):
         for node in nodes:
             node.kill()
             node.peer_port = harness.free_port()
+        for node in nodes:
+            node.start()
+        wait_until("doctor names the remedy", lambda: "--cluster" in cluster.kvctl("doctor").stdout, 30)
+        for node in nodes:
+            node.kill()
         for node in nodes:
             node.options["cluster"] = listing(nodes)
             node.start()
