@@ -24,6 +24,7 @@
 #define HELD_POLLS 10u  /* until a promotion counts as unconfirmed */
 #define BUSY_MS 5000    /* how long to retry a transient rejection */
 #define CHANGE_MS 60000 /* default timeout of a change */
+#define KEYLESS_MS 2500 /* longer than the note "unencrypted" outlives the rejected process */
 #define PROBE_MS 1000   /* per node, when diagnosing a missing leader */
 #define MEMBERS_MAX 80u /* including expected members */
 #define MESSAGE_SIZE 768u
@@ -473,6 +474,7 @@ static enum ctl_exit await(struct ctl *ctl, struct change *change, struct member
     struct ctl_progress progress;
     char note[MESSAGE_SIZE];
     bool has_polled = false;
+    const int64_t keyless_ms = ctl_now_ms() + KEYLESS_MS;
     (void)snprintf(note, sizeof note, "%s %s", change->name, change->pending_text);
     ctl_progress_begin(&progress, ctl, change->verb);
     while (true) {
@@ -484,7 +486,8 @@ static enum ctl_exit await(struct ctl *ctl, struct change *change, struct member
             !(needs_replicas && ctl_shard_is_changing(ctl, change->name)))
             break;
         const struct member *member = err == KV_OK ? subject(members, change) : NULL;
-        if (member != NULL && strstr(member->note, "unencrypted: ") == member->note) {
+        if (member != NULL && ctl_now_ms() >= keyless_ms &&
+            strstr(member->note, "unencrypted: ") == member->note) {
             ctl_progress_end(&progress);
             return ctl_complain(ctl, CTL_REFUSED, "unencrypted",
                                 "%s is expected, but cannot join%s", change->name,

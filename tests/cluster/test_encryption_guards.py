@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import data
 import harness
@@ -50,6 +51,16 @@ class Members(Case):
         node.start({OPTION: self.key_file}).wait_serving(PATIENCE)
         wait_until("the node serves the data", lambda: node.call("DBSIZE") == 20)
         self.assertEqual(set(), revealed(contents(node.data)))
+
+    def test_a_repeated_addition_waits_for_the_node_that_restarts_with_a_key(self):
+        cluster = self.cluster()
+        node = cluster.joiner("node2")
+        self.rejects(cluster, node, "add", node.name, peer(node))
+        with ThreadPoolExecutor() as pool:
+            addition = pool.submit(kvctl, "member", "add", node.name, peer(node), "--wait", cluster=cluster)
+            time.sleep(0.5)
+            node.start({OPTION: self.key_file})
+            addition.result()
 
     def test_plaintext_is_allowed_for_one_node_at_a_time(self):
         cluster = self.cluster()
