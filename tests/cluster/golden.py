@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,finalized,intents,json,lease,readers,rules,search,shards,streams}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,finalized,intents,json,lease,options,readers,rules,search,shards,streams}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -181,6 +181,12 @@ def write_finalized(path):
     write_twice(path, [("CONFIG", "SET", "data-layout", "compact"), ("SET", "finalized", 9)])
 
 
+def write_options(path):
+    """The file `options`, with values that CONFIG SET overrides."""
+    write_twice(path, [("CONFIG", "SET", "maxclients", 20, "timeout", 100, "slowlog-max-len", 7)],
+                max_connections=300, idle_timeout=200_000)
+
+
 def write_encrypted(path):
     write_twice(path, [("SET", "encrypted", ENCRYPTED_VALUE)], encryption_key_file=harness.TEST_KEY_FILE)
 
@@ -270,7 +276,7 @@ def main():
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
                "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
                "search.tar.gz": write_search, "streams.tar.gz": write_streams, "encrypted.tar.gz": write_encrypted,
-               "readers.tar.gz": write_readers, "finalized.tar.gz": write_finalized}
+               "readers.tar.gz": write_readers, "finalized.tar.gz": write_finalized, "options.tar.gz": write_options}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

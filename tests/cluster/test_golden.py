@@ -184,6 +184,16 @@ class Golden(unittest.TestCase):
             self.assertEqual(9, int(node.status()["active_version"]))
             self.assertEqual(b"compact", node.call("CONFIG", "GET", "data-layout")[1])
 
+    def test_recorded_options_of_release_0_6(self):
+        """Only max-connections differs from the recorded configuration, so only its override ends."""
+        with Cluster(1, start=False, max_connections=500, idle_timeout=200_000, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "options.tar.gz"), node.data)
+            node.start().wait_serving()
+            harness.wait_until("the edit is noticed", lambda: "max-connections was edited" in node.log())
+            self.assertEqual([b"500", b"100", b"7"],
+                             [node.call("CONFIG", "GET", name)[1] for name in ("maxclients", "timeout", "slowlog-max-len")])
+
     def test_pending_intents_of_release_0_3(self):
         folder = harness.work_directory("-intents")
         unpack(os.path.join(FOLDER, "intents.tar.gz"), folder)
