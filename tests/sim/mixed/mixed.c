@@ -187,6 +187,8 @@ static void set_up_cluster(struct mixed *mixed)
     }
     /* Under a limit, strings then change their form in both directions. */
     if (mixed->sim->options.seed % 5 == 4) {
+        buf_printf(&line, "KV.FINALIZE %u FORCE", WIRE_LEVEL);
+        (void)set_up(mixed, &line);
         buf_text(&line, "CONFIG SET data-layout compact");
         (void)set_up(mixed, &line);
     }
