@@ -84,16 +84,20 @@ class Judge:
         if self.clean_failures[key]:
             raise NoVerdict(f"it also fails without the mutant: {self.clean_failures[key].text}")
 
-    def found_by(self, name, test, path, text, directory):
-        """The first Failure of the test with this text in place of the file at path, or None if it passes."""
+    def found_by(self, name, test, path, text, directory, counts):
+        """A Failure of the test with this text in place of the file at path, or None if it passes. Which checker fails
+        first depends on the seed, so the seeds are tried until a failure counts."""
         program, *arguments = test.split()
         mutated = mutants_build.build(program, directory, path, text)
+        other = None
         for run in mutants_seeds.likeliest_first(name, test, self.runs(program, arguments)):
             if failure := self.failure(mutated, run):
                 self.require_clean_pass(program, run)
-                mutants_seeds.note(name, test, run)
-                return failure
-        return None
+                if counts(failure):
+                    mutants_seeds.note(name, test, run)
+                    return failure
+                other = other or failure
+        return other
 
     def verdict(self, mutant, stop_at_first=False):
         """Returns "found", "MISSED" or "FAILED", and the details."""
@@ -107,7 +111,7 @@ class Judge:
             # Random runs cost the most.
             for test in sorted(tests, key=lambda test: test.split()[0] == "sim"):
                 try:
-                    results[test] = self.found_by(name, test, path, mutated_text(mutant), directory)
+                    results[test] = self.found_by(name, test, path, mutated_text(mutant), directory, counts)
                 except mutants_build.BuildError as error:
                     return "FAILED", f"{test}: it does not build: {error}"
                 except NoVerdict as error:
