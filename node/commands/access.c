@@ -28,6 +28,7 @@
 #include "node/engine/cluster_options.h"
 
 #define ALLOWED ((struct access_verdict){.reason = DENIAL_NONE})
+#define COPY_STATE_KEY "kvctl-import:"
 
 /* One command, excluding its nested commands. */
 struct call {
@@ -126,6 +127,9 @@ static struct access_verdict check_scope(const struct user_selector *selector,
     case SCOPE_EVERY_KEY:
         return denied_unless(user_has_prefix(selector, slice_text(""), call->row.need), DENIAL_KEY,
                              slice_text("*"));
+    case SCOPE_COPY_STATE:
+        return denied_unless(has_key(selector, call, slice_text(COPY_STATE_KEY), USER_WRITE),
+                             DENIAL_KEY, slice_text(COPY_STATE_KEY));
     case SCOPE_CHANNEL:
     case SCOPE_CHANNELS:
     case SCOPE_PATTERNS: return check_channels(selector, call);

@@ -13,9 +13,10 @@ enum command_scope {
     SCOPE_RANGE,    /* The keys between two arguments. */
     SCOPE_FEED,     /* The keys that KV.WATCH watches. */
     SCOPE_EVERY_KEY,
-    SCOPE_CHANNEL,  /* The channel in the first argument. */
-    SCOPE_CHANNELS, /* The channels in all arguments. */
-    SCOPE_PATTERNS, /* The channel patterns in all arguments. */
+    SCOPE_COPY_STATE, /* Writing the keys in which kvctl stores the progress of a copy. */
+    SCOPE_CHANNEL,    /* The channel in the first argument. */
+    SCOPE_CHANNELS,   /* The channels in all arguments. */
+    SCOPE_PATTERNS,   /* The channel patterns in all arguments. */
 };
 
 /* The databases that a command accesses. */
