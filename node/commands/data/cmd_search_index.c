@@ -142,7 +142,9 @@ static bool choose_version(struct eval *eval, struct arguments *arguments,
     }
     *version = arguments_take(arguments, "1") ? SCHEMA_VERSION_1 : SCHEMA_VERSION_2;
     if (*version == SCHEMA_VERSION_1) return true;
-    return arguments_take(arguments, "2") || eval_error(eval, "ERR VERSION needs 1 or 2");
+    if (!arguments_take(arguments, "2")) return eval_error(eval, "ERR VERSION needs 1 or 2");
+    /* This error precedes "Index already exists", after which kvctl drops the index to replace it. */
+    return cluster_version_has(eval->shard, WIRE_LEVEL_CHUNKS) || use_version(eval, *version);
 }
 
 void cmd_ft_create(struct eval *eval)
