@@ -8,7 +8,7 @@ from reference import Redis
 
 
 class MissedConflict(Case):
-    def test_a_repeated_import_of_a_server_keeps_a_deletion(self):
+    def test_a_repeated_import_of_a_changed_server_keeps_a_deletion(self):
         target, client = self.single()
         redis = self.enterContext(Redis())
         with Client(redis.port, PATIENCE) as source:
@@ -17,6 +17,8 @@ class MissedConflict(Case):
         self.ctl(target, *command)
 
         client.call("DEL", "deleted")
+        with Client(redis.port, PATIENCE) as source:
+            source.call("SET", "added", "later")
         self.risky_ctl(target, *command)
         with expected_failure("imported"):
             self.assertIsNone(client.call("GET", "deleted"))
