@@ -19,6 +19,10 @@ WRITES = [("SET", "set", "newer"), ("DEL", "deleted"), ("PEXPIREAT", "expiring",
           ("SET", "created", "newer")]
 
 
+def index(name):
+    return "FT.CREATE", name, "SCHEMA", "title", "TEXT"
+
+
 def data_of(client):
     return {name: value for name, value in content(client).items() if not name[1].startswith(MARKER)}
 
@@ -88,17 +92,32 @@ class Import(WithRedis):
                 self.assert_same(self.theirs, self.ours)
 
                 expected = self.write(self.ours)
-                count = 4 if self.url in source else 5  # A key that only a server has may be new there.
-                self.assertIn(f"copied to it: {count};", self.ctl(*command, code=REFUSED))
+                self.assertIn("copied to it: 5;", self.ctl(*command, code=REFUSED))
                 self.assertEqual(expected, content(self.ours))
                 self.ctl(*command, "--overwrite")
                 self.assert_same(self.theirs, self.ours)
 
     def test_a_repeated_import_still_copies_changes_of_the_source(self):
         for number in range(3):
-            self.theirs.call("MSET", "set", number, "untouched", number)
+            self.theirs.call("MSET", "set", number, "untouched", number, f"new{number}", 1)
+            run(self.theirs, [("DEL", f"new{number - 1}"), ("SETEX", f"session{number}", 900 - number, 1),
+                              ("FUNCTION", "LOAD", "REPLACE", LIBRARY % number)])
             self.ctl("import", self.url, "--no-follow", "--prune")
             self.assert_same(self.theirs, self.ours)
+
+    def test_a_repeated_import_of_a_server_keeps_deletions(self):
+        command = "import", self.url, "--no-follow"
+        self.theirs.call("SET", "session", 1, "PXAT", LATER)
+        self.ctl(*command)
+        expected = self.write(self.ours, [("DEL", "deleted", "session"), ("SET", "created", 1)])
+        for _ in range(2):
+            self.assertIn("copied to it: 2;", self.ctl(*command, code=REFUSED))
+            self.assertIn("2 conflicts", self.ctl(*command, "--keep-newer"))
+            self.assertEqual(expected, content(self.ours))
+
+        self.ours.call("DEL", *self.ours.call("KEYS", "*"))
+        self.ctl(*command)
+        self.assert_same(self.theirs, self.ours)
 
     def test_an_interrupted_import_replaces_only_older_keys(self):
         self.ours.call("MSET", "set", "earlier", "untouched", "earlier", "large", "earlier")
@@ -172,6 +191,15 @@ class Source(WithRedis):
         self.ctl("import", path)
         self.assert_same(self.theirs, self.ours)
 
+    def test_a_value_that_was_only_staged_is_no_deletion(self):
+        backup = pathlib.Path(self.redis.directory, "backup")  # Its keys are in order, unlike those of an RDB file.
+        expected = self.write(self.ours, DATA)
+        self.ctl("backup", "save", backup)
+        run(self.ours, [("FLUSHALL",), ("ACL", "SETUSER", "mover", "on", ">secret", "~*", "+@all", "-rename")])
+        self.ctl("--user", "mover", "--pass", "secret", "import", backup, code=REFUSED)
+        self.ctl("import", backup)
+        self.assertEqual(expected, content(self.ours))
+
     def test_a_newer_library_stays(self):
         self.theirs.call("FUNCTION", "LOAD", LIBRARY % 1)
         path = self.saved()
@@ -226,6 +254,17 @@ class Export(WithRedis):
         follower.result(REFUSED)
         self.assertEqual(b"newer", self.theirs.call("GET", "set"))
 
+    def test_counting_a_hyperloglog_is_no_conflict(self):
+        self.ours.call("PFADD", "visitors", "first")
+        follower = self.follow("export")
+        for number in range(2):
+            self.theirs.call("PFCOUNT", "visitors")
+            self.ours.call("PFADD", "visitors", number)
+            self.catch_up(follower, self.ours, self.theirs)
+        self.theirs.call("PFADD", "visitors", "newer")
+        self.ours.call("PFADD", "visitors", "last")
+        self.assertEqual("conflict", follower.result(REFUSED)["error"]["code"])
+
     def test_repeating_it_replaces_only_its_own_keys(self):
         self.follow("export", "--prune").kill()
         for number in range(2):
@@ -240,6 +279,18 @@ class Export(WithRedis):
         self.assert_same(self.ours, self.theirs)
 
 
+class Permissions(Conflicts):
+    def test_receipts_and_tokens_need_write_access_to_the_keys_of_kvctl(self):
+        for name, rules, command in (("backup", ("%R~*", "+kv.backup", "+kv.index"), ("KV.FENCE", 5)),
+                                     ("app", ("~app:*", "+@write"), ("KV.RECEIPT", "PREPARE", 1))):
+            self.ours.call("ACL", "SETUSER", name, "on", ">secret", *rules)
+            with self.cluster.nodes[0].client(60) as client:
+                client.call("AUTH", name, "secret")
+                self.assertRaisesRegex(harness.ReplyError, "NOPERM", client.call, *command)
+                self.ours.call("ACL", "SETUSER", name, "~kvctl-import:*")
+                client.call(*command)
+
+
 class Standby(Conflicts):
     def setUp(self):
         super().setUp()
@@ -251,6 +302,17 @@ class Standby(Conflicts):
         self.archive = f"file://{harness.work_directory('archive')}"
         self.archiver = Background(self, self.cluster, "backup", "stream", self.archive)
         wait_until("the archive is usable", lambda: self.standby.kvctl("import", self.archive, "--dry-run").returncode == 0, 60, 0.2)
+
+    def replace_archive(self, *missed):
+        self.archiver.kill()
+        run(self.ours, missed)
+        self.start_archiver()
+
+    def await_status(self):
+        """The follower has then completed the step that the test has seen."""
+        key, = self.theirs.call("KEYS", MARKER + b"*")
+        before = self.theirs.call("GET", key)
+        wait_until("the marker changes", lambda: self.theirs.call("GET", key) != before, 30)
 
     def start(self, *options):
         return Background(self, self.standby, "import", "--follow", self.archive, *options)
@@ -288,16 +350,66 @@ class Standby(Conflicts):
         self.assert_fenced(expected)
 
     def test_a_follower_is_fenced_although_the_archive_lacks_its_position(self):
-        def replace_archive(value):
-            self.archiver.kill()
-            self.ours.call("SET", "untouched", value)
-            self.start_archiver()
-
         self.follow().stop()
-        replace_archive(1)
+        self.replace_archive(("SET", "untouched", 1))
         self.assertEqual(1, self.follow().stop()["full_copies"])
-        replace_archive(2)
+        self.replace_archive(("SET", "untouched", 2))
         self.assert_fenced(self.write(self.theirs))
+
+    def test_after_a_kill_and_a_gap_only_writes_of_clients_are_conflicts(self):
+        run(self.ours, [index("dropped"), ("FUNCTION", "LOAD", LIBRARY % 1)])
+        follower = self.follow()
+        run(self.ours, [("FLUSHALL",), *DATA])
+        self.catch_up(follower, self.ours, self.theirs)
+        run(self.ours, [*(("SET", key, 1) for key in range(20)), ("MOVE", 0, 3)])
+        self.catch_up(follower, self.ours, self.theirs)
+        self.await_status()
+        follower.kill()
+        self.replace_archive(("FLUSHALL",), ("SET", "set", 2), ("FT.DROPINDEX", "dropped"), ("FUNCTION", "FLUSH"))
+        follower = self.follow()
+        self.assert_same(self.ours, self.theirs, MARKER)
+
+        expected = self.write(self.theirs, [("SET", "created", "newer")])
+        self.await_status()
+        follower.kill()
+        self.replace_archive(("SET", "set", 3))
+        self.assert_fenced(expected)
+
+    def test_a_definition_of_a_client_fences_the_follower(self):
+        def definitions():
+            info, *lists = run(self.theirs, [("FT.INFO", "copied"), ("FT._LIST",), ("FUNCTION", "LIST")])
+            return [b"alias"] in info, lists
+
+        self.replace_archive(index("copied"))
+        for write in (index("mine"), ("FT.ALIASADD", "alias", "copied"), ("FUNCTION", "LOAD", LIBRARY % 1)):
+            self.follow("--prune", "--overwrite").kill()
+            self.theirs.call(*write)
+            expected = definitions()
+            self.assert_fenced(data_of(self.theirs))
+            self.assertEqual(expected, definitions())
+
+        self.follow("--prune", "--overwrite").kill()
+        follower = self.follow()
+        self.theirs.call("FT.ALTER", "copied", "SCHEMA", "ADD", "mine", "TAG")
+        self.ours.call("FT.DROPINDEX", "copied")
+        self.assertEqual("conflict", follower.result(REFUSED)["error"]["code"])
+        self.assertEqual([b"copied"], self.theirs.call("FT._LIST"))
+
+    def test_a_repeated_import_of_an_archive_keeps_indexes_and_deletions_of_clients(self):
+        def repeat(*options, code=0):
+            return self.kvctl(self.standby, "import", self.archive, "--prune", *options, code=code)
+
+        self.theirs.call(*index("earlier"))
+        for change in (index("dropped"), ("FT.DROPINDEX", "dropped")):
+            self.replace_archive(change)
+            repeat()
+            self.assertEqual(self.ours.call("FT._LIST"), self.theirs.call("FT._LIST"))
+
+        self.theirs.call("DEL", "deleted")
+        self.assertIn('conflict: "deleted"', repeat(code=REFUSED))
+        self.theirs.call(*index("mine"))
+        self.assertIn('conflict: the search index "mine"', repeat("--keep-newer"))
+        self.assertEqual([None, [b"mine"]], run(self.theirs, [("GET", "deleted"), ("FT._LIST",)]))
 
     def test_fencing_tokens_exceed_even_those_that_were_not_archived(self):
         locks = [("KV.LOCK", f"lock{number}", 600_000, "owner") for number in range(8)]

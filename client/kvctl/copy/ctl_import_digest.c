@@ -10,8 +10,9 @@
 #define ENTRY_MEMORY 42u         /* of a key or subkey in the index, without its name */
 #define EXPIRY_MEMORY 18u
 #define LONG_NAME_MEMORY 32u
-#define LOOSE_COUNT 256u /* Further entries of a list or stream move into blocks. */
-#define HOLE_RATIO 255u  /* LZ4 shrinks a run of zeros by this factor. */
+#define LOOSE_COUNT 256u      /* Further entries of a list or stream move into blocks. */
+#define HOLE_RATIO 255u       /* LZ4 shrinks a run of zeros by this factor. */
+#define CARDINALITY_OFFSET 8u /* in a HyperLogLog */
 
 /* ---- costs ----------------------------------------------------------------------------------- */
 
@@ -117,14 +118,32 @@ void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct 
     count_element(digest, type, element);
 }
 
+static uint64_t hash_block(uint64_t offset, struct slice block)
+{
+    const uint64_t parts[] = {KEY_STRING, offset, hash_of(block)};
+    return hash64(parts, sizeof parts);
+}
+
+/* On Redis, PFCOUNT stores its result in the value, although it is a read. */
+static uint64_t hash_cardinality(struct slice first)
+{
+    uint8_t cleared[RDB_SPARSE_BLOCK_SIZE];
+    if (first.size < CARDINALITY_OFFSET + sizeof(uint64_t) ||
+        !slice_has_prefix(first, slice_text("HYLL")))
+        return 0;
+    memcpy(cleared, first.data, first.size);
+    put_u64(cleared + CARDINALITY_OFFSET, 0);
+    return hash_block(0, first) - hash_block(0, slice_of(cleared, first.size));
+}
+
 /* Each block is hashed separately, because readers divide a string into different extents. */
 void ctl_digest_add_extent(struct ctl_digest *digest, struct rdb_extent extent)
 {
     for (uint64_t at = 0; at < extent.bytes.size; at += RDB_SPARSE_BLOCK_SIZE) {
         struct slice block = slice_of(extent.bytes.data + at, extent.bytes.size - at);
         if (block.size > RDB_SPARSE_BLOCK_SIZE) block.size = RDB_SPARSE_BLOCK_SIZE;
-        const uint64_t parts[] = {KEY_STRING, extent.offset + at, hash_of(block)};
-        digest->lasting += hash64(parts, sizeof parts);
+        digest->lasting += hash_block(extent.offset + at, block);
+        if (extent.offset + at == 0) digest->cached = hash_cardinality(block);
         if (digest->model == NULL) continue;
 
         const struct rdb_extent data = rdb_sparse_trim((struct rdb_extent){.bytes = block});

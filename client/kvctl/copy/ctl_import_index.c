@@ -1,6 +1,7 @@
 /* Imports the search indexes of Redis, which are all in database 0. One failure does not block the others. */
 #include "client/kvctl/copy/ctl_import.h"
 
+#include "client/kvctl/copy/guard.h"
 #include "client/kvctl/copy/target_index.h"
 
 void ctl_import_skip_index(struct ctl_import *import, const char *what, const char *why)
@@ -49,11 +50,13 @@ static bool copy_index(struct ctl_import *import, const struct index_definition 
     bool is_copy = true;
     if (exists && !is_equal && !import->prunes && !index_list_find(&import->indexes, index, NULL)) {
         is_copy = target_index_offer(import->target, index);
-    } else if (!is_equal && !create(import, index, exists)) {
-        return false;
+    } else if (!is_equal) {
+        if (exists && !guard_may_change_index(import->target->guard, index)) return false;
+        if (!create(import, index, exists)) return false;
     }
     if (!target_index_add_aliases(import->target, index, why))
         skip(import, index, "an alias of ", why);
+    if (is_copy) guard_adopt_index(import->target->guard, index);
     if (index->has_synonyms)
         skip(import, index, "the synonyms of ",
              "FlashKV has none; list them in queries, as in (car|auto)");
@@ -67,9 +70,12 @@ static void drop_removed(struct ctl_import *import, const struct buf *source,
     char why[CTL_IMPORT_WHY_SIZE];
     struct index_definition index;
     for (struct reader in = reader_of(buf_slice(present)); index_list_next(&in, &index);) {
-        if (index_list_find(&import->indexes, &index, NULL) &&
-            !index_list_find(source, &index, NULL) &&
-            !target_index_drop(import->target, &index, why))
+        if (!index_list_find(&import->indexes, &index, NULL) ||
+            index_list_find(source, &index, NULL) ||
+            !guard_may_change_index(import->target->guard, &index))
+            continue;
+        guard_forget_index(import->target->guard, &index);
+        if (!target_index_drop(import->target, &index, why))
             skip(import, &index, "the deletion of ", why);
     }
 }

@@ -13,8 +13,10 @@ static uint32_t saturate(uint64_t number)
 struct fingerprint fingerprint_of(const struct ctl_digest *digest)
 {
     if (digest->size == 0) return (struct fingerprint){.stable = FINGERPRINT_ABSENT};
-    const uint64_t stable[] = {digest->content - digest->volatile_content, digest->expiry_ms != 0};
-    const uint64_t timed[] = {digest->lasting + digest->expiring, digest->expiry_ms};
+    const uint64_t stable[] = {digest->content - digest->volatile_content - digest->cached,
+                               digest->expiry_ms != 0};
+    const uint64_t timed[] = {digest->lasting + digest->expiring - digest->cached,
+                              digest->expiry_ms};
     return (struct fingerprint){.stable = hash64(stable, sizeof stable) | 2,
                                 .timed = (uint32_t)hash64(timed, sizeof timed) | 1,
                                 .due_s = saturate(ctl_digest_due_ms(digest) / 1000),
@@ -50,6 +52,13 @@ struct fingerprint_id fingerprint_id_of(uint64_t space, struct slice name)
     return (struct fingerprint_id){space, hash64(name.data, name.size)};
 }
 
+static struct fingerprint print_of(const struct keydir_entry *entry)
+{
+    const uint8_t *value = keydir_info(entry).inline_value.data;
+    return (struct fingerprint){entry->revision, get_u32(value), get_u32(value + 4),
+                                get_u32(value + 8)};
+}
+
 struct fingerprint fingerprint_get(const struct fingerprint_table *table, struct fingerprint_id id)
 {
     uint8_t name[sizeof id.hash];
@@ -58,10 +67,7 @@ struct fingerprint fingerprint_get(const struct fingerprint_table *table, struct
     const struct keydir_entry *entry = space != NULL
                                            ? keydir_find(space, slice_of(name, sizeof name))
                                            : NULL;
-    if (entry == NULL) return (struct fingerprint){.stable = FINGERPRINT_ABSENT};
-    const uint8_t *value = keydir_info(entry).inline_value.data;
-    return (struct fingerprint){entry->revision, get_u32(value), get_u32(value + 4),
-                                get_u32(value + 8)};
+    return entry != NULL ? print_of(entry) : (struct fingerprint){.stable = FINGERPRINT_ABSENT};
 }
 
 void fingerprint_set(struct fingerprint_table *table, struct fingerprint_id id,
@@ -90,7 +96,10 @@ uint64_t fingerprint_count(const struct fingerprint_table *table)
     return count;
 }
 
-void fingerprint_list(const struct fingerprint_table *table, struct buf *ids)
+void fingerprint_visit(const struct fingerprint_table *table,
+                       void (*visit)(void *context, struct fingerprint_id id,
+                                     struct fingerprint print),
+                       void *context)
 {
     struct keydir_cursor cursor;
     for (uint32_t i = 0; i < FINGERPRINT_SPACES; i++) {
@@ -99,9 +108,39 @@ void fingerprint_list(const struct fingerprint_table *table, struct buf *ids)
                  keydir_seek(table->spaces[i], slice_text(""), &cursor);
              entry != NULL; entry = keydir_next(&cursor)) {
             const struct fingerprint_id id = {i, get_u64(keydir_entry_key(entry).data)};
-            buf_append(ids, &id, sizeof id);
+            visit(context, id, print_of(entry));
         }
     }
+}
+
+static void append_id(void *ids, struct fingerprint_id id, struct fingerprint print)
+{
+    (void)print;
+    buf_append(ids, &id, sizeof id);
+}
+
+void fingerprint_list(const struct fingerprint_table *table, struct buf *ids)
+{
+    fingerprint_visit(table, append_id, ids);
+}
+
+uint32_t fingerprint_digest(struct fingerprint_id id, uint64_t stable)
+{
+    return (uint32_t)hash64_seeded(&id, sizeof id, stable) & INT32_MAX;
+}
+
+static void add_digest(void *digest, struct fingerprint_id id, struct fingerprint print)
+{
+    *(uint32_t *)digest ^= fingerprint_digest(id, print.stable);
+}
+
+uint32_t fingerprint_digest_space(const struct fingerprint_table *table, uint64_t space)
+{
+    struct fingerprint_table part = {0};
+    uint32_t digest = 0;
+    part.spaces[space] = table->spaces[space];
+    fingerprint_visit(&part, add_digest, &digest);
+    return digest;
 }
 
 uint64_t fingerprint_summary(const struct fingerprint_table *table)

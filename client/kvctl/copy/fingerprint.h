@@ -1,7 +1,7 @@
 /* fingerprint.h - what kvctl has last written to each key of a target, in a few bytes per key.
  *
  * Fingerprints depend only on contents, so they work on Redis too, and survive failovers and slot migrations. They
- * allow for the one thing that a target does by itself, which is expiry.
+ * allow for what a target does by itself: expiry, and caching the cardinality of a HyperLogLog.
  *
  * A stored record is: u8 space, u64 hash of the name, u64 stable, u32 timed, u32 due_s, u32 size. */
 #ifndef KV_KVCTL_COPY_FINGERPRINT_H
@@ -14,7 +14,8 @@
 /* The spaces after the databases. Their records have only the field stable. */
 #define FINGERPRINT_LIBRARIES SPACE_DATABASES
 #define FINGERPRINT_NOTES (SPACE_DATABASES + 1)
-#define FINGERPRINT_SPACES (SPACE_DATABASES + 2)
+#define FINGERPRINT_INDEXES (SPACE_DATABASES + 2)
+#define FINGERPRINT_SPACES (SPACE_DATABASES + 3)
 
 /* Values of fingerprint.stable. */
 #define FINGERPRINT_ABSENT 0u
@@ -49,6 +50,13 @@ struct fingerprint fingerprint_get(const struct fingerprint_table *table, struct
 void fingerprint_set(struct fingerprint_table *table, struct fingerprint_id id,
                      struct fingerprint print);
 uint64_t fingerprint_count(const struct fingerprint_table *table);
+void fingerprint_visit(const struct fingerprint_table *table,
+                       void (*visit)(void *context, struct fingerprint_id id,
+                                     struct fingerprint print),
+                       void *context);
+/* Hashes of 31 bits, so that two fit in a receipt. That of an empty @space is 0. */
+uint32_t fingerprint_digest(struct fingerprint_id id, uint64_t stable);
+uint32_t fingerprint_digest_space(const struct fingerprint_table *table, uint64_t space);
 /* Appends each struct fingerprint_id to @ids. */
 void fingerprint_list(const struct fingerprint_table *table, struct buf *ids);
 /* 63 bits: a hash of the keys and libraries in which nothing can expire, and the last due_s of the other keys. */

@@ -45,23 +45,27 @@ bool guard_keeps(const struct guard *guard, uint64_t space, struct slice name)
 
 bool guard_may_overwrite(struct guard *guard, uint64_t space, struct slice name)
 {
+    return guard_may_overwrite_id(guard, fingerprint_id_of(space, name), name);
+}
+
+bool guard_may_overwrite_id(struct guard *guard, struct fingerprint_id id, struct slice name)
+{
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = guard->target->import;
     if (conflict_may_write(import->choice, true)) return true;
-    if (guard_keeps(guard, space, name)) return false;
-    fingerprint_set(&guard->kept, fingerprint_id_of(space, name),
-                    (struct fingerprint){.stable = FINGERPRINT_ANY});
+    if (fingerprint_get(&guard->kept, id).stable != FINGERPRINT_ABSENT) return false;
+    fingerprint_set(&guard->kept, id, (struct fingerprint){.stable = FINGERPRINT_ANY});
 
     if (++guard->reported_count > NAMED_COUNT_MAX) return false;
     (void)ctl_import_key_text(name, text);
-    if (space == FINGERPRINT_LIBRARIES) {
+    if (id.space >= SPACE_DATABASES) {
         ctl_note(import->ctl, &import->progress,
-                 "conflict: the function library \"%s\" was changed on the target, and stays",
-                 text);
+                 "conflict: the %s \"%s\" was changed on the target, and stays",
+                 id.space == FINGERPRINT_INDEXES ? "search index" : "function library", text);
     } else {
         ctl_note(import->ctl, &import->progress,
                  "conflict: \"%s\" of database %" PRIu64 " was changed on the target, and stays",
-                 text, space);
+                 text, id.space);
     }
     return false;
 }
@@ -204,6 +208,24 @@ static void count_losses(struct guard *guard, const struct guard_write *writes, 
     guard->loss_count += count_existing(guard, &changed);
 }
 
+static void find_missing(struct guard *guard, const struct guard_write *writes, uint32_t count)
+{
+    struct target *target = guard->target;
+    bool exists[VERIFIER_GROUP_COUNT] = {0};
+    int64_t since_ms = 0;
+    do {
+        target_select(target, writes[0].id.space);
+        for (uint32_t i = 0; i < count; i++)
+            ctl_redis_put(&target->redis, "EXISTS", guard_name(guard, &writes[i]));
+        (void)target_expect(target, "SELECT");
+        for (uint32_t i = 0; i < count; i++) {
+            const struct resp_node *reply = target_read(target);
+            exists[i] = reply->kind != RESP_INT || reply->integer != 0;
+        }
+    } while (target_retry(target, &since_ms));
+    for (uint32_t i = 0; i < count; i++) guard_note_rehearsed(guard, &writes[i], exists[i]);
+}
+
 void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count, bool was_sent)
 {
     struct target *target = guard->target;
@@ -226,6 +248,7 @@ void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count
                             !guard_may_overwrite(guard, key->database, key->key);
     }
     if (guard->is_rehearsal) count_losses(guard, writes, count);
+    if (guard->is_rehearsal && guard->checks_inventory) find_missing(guard, writes, count);
 }
 
 /* ---- all keys -------------------------------------------------------------------------------- */
@@ -269,7 +292,6 @@ void guard_survey(struct guard *guard)
         survey_group(guard, &group, &verifier);
         size = 0;
     }
-    (void)guard_read_libraries(guard, NULL, false); /* None is a conflict. */
     guard->age = GUARD_ALL_NEWER;
 }
 

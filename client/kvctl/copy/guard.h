@@ -11,6 +11,7 @@
 #define KV_KVCTL_COPY_GUARD_H
 
 #include "client/kvctl/copy/fingerprint.h"
+#include "client/kvctl/copy/index_list.h"
 #include "client/kvctl/copy/receipt.h"
 #include "client/kvctl/copy/verifier.h"
 
@@ -55,11 +56,13 @@ struct guard {
     bool persists;     /* They are also stored on the target until the copy ends. */
 
     enum guard_age age;
-    struct receipt receipt;
+    struct receipt receipt, definitions, inventory;
+    uint32_t changed;  /* A bit for each database that kvctl has written to since the receipt. */
     uint64_t revision; /* For GUARD_BY_REVISION. */
     bool is_repeat;    /* The command has run before, whether or not it finished. */
     /* A source that cannot change needs no fingerprints. Earlier runs have written this many of its keys, in order. */
     uint64_t written_count;
+    uint64_t queued_count; /* That number once the batch is committed; 0: the marker has it. */
     struct fingerprint_table prints;
     struct fingerprint_table kept; /* The conflicts. */
     struct fingerprint_table newer_libraries;
@@ -74,6 +77,9 @@ struct guard {
 
     bool is_rehearsal;
     uint64_t loss_count; /* The existing keys that the rehearsal would have changed. */
+    bool
+        checks_inventory; /* The next rehearsal lists the source's keys that are not equal on the target: */
+    struct fingerprint_table differing, missing;
 };
 
 /* ---- guard_run.c: the steps of a command ----------------------------------------------------- */
@@ -91,8 +97,12 @@ void guard_begin(struct guard *guard, uint64_t note);
 void guard_renew_receipt(struct guard *guard, uint64_t note);
 /* Records that the first @count keys are written once the batch is. UINT64_MAX: all are, already. */
 void guard_note_progress(struct guard *guard, uint64_t count);
+/* For target.c, just before the batch. The transactions that stage its values write the marker too. */
+void guard_mark_progress(struct guard *guard);
 /* Fails the import if there are conflicts, and the user has made no choice. */
 void guard_require_choice(struct guard *guard);
+/* Like guard_require_choice(), and records what a later run needs. */
+void guard_finish(struct guard *guard);
 void guard_close(struct guard *guard);
 
 /* ---- guard.c: judging keys ------------------------------------------------------------------- */
@@ -105,13 +115,14 @@ void guard_remember(struct guard *guard, struct fingerprint_id id, struct finger
 void guard_adopt(struct guard *guard, const struct verifier_key *key);
 /* Returns whether kvctl may change what a client has written. Otherwise reports the conflict, once. */
 bool guard_may_overwrite(struct guard *guard, uint64_t space, struct slice name);
+bool guard_may_overwrite_id(struct guard *guard, struct fingerprint_id id, struct slice name);
 /* The same for a @key that an earlier run has written as @entry, and that is missing now. */
 bool guard_may_recreate(struct guard *guard, const struct verifier_key *key,
                         const struct rdb_entry *entry);
 bool guard_keeps(const struct guard *guard, uint64_t space, struct slice name);
 /* Marks the conflicts among @count @writes to one database as dropped. @was_sent: they may have been executed. */
 void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count, bool was_sent);
-/* Adopts the selected keys and libraries that are not newer. From then on, all others count as newer. */
+/* Adopts the selected keys that are not newer. From then on, all others count as newer. */
 void guard_survey(struct guard *guard);
 /* Fails the import if a client has written any selected key that exists in @databases. */
 void guard_audit(struct guard *guard, uint32_t databases);
@@ -154,5 +165,25 @@ void guard_set_note(struct guard *guard, const char *name, uint64_t number);
  * ctl_import_add_library(); NULL adopts all. With @prunes, they are conflicts, whose number it returns. */
 uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, bool prunes);
 bool guard_may_change_library(struct guard *guard, struct slice name);
+
+/* ---- guard_definitions.c: search indexes, and both kinds of definitions ---------------------- */
+
+/* These take an index that the target has, or for the last one had. Only its database and name matter. */
+bool guard_may_change_index(struct guard *guard, const struct index_definition *index);
+void guard_adopt_index(struct guard *guard, const struct index_definition *index);
+void guard_forget_index(struct guard *guard, const struct index_definition *index);
+void guard_adopt_definitions(struct guard *guard);
+/* Adopts the libraries, and the indexes, if they are as guard_record_definitions() has left them. */
+void guard_recall_definitions(struct guard *guard);
+/* Call before changes, once none is a conflict. If kvctl stops before it has recorded them, the next run adopts all. */
+void guard_announce_definitions(struct guard *guard);
+void guard_record_definitions(struct guard *guard);
+
+/* ---- guard_inventory.c: deletions after a finished import ------------------------------------ */
+
+void guard_record_inventory(struct guard *guard);
+void guard_note_rehearsed(struct guard *guard, const struct guard_write *write, bool exists);
+/* After a rehearsal, restores the fingerprints of the missing keys that were imported. False: there are none. */
+bool guard_recall_deleted(struct guard *guard);
 
 #endif

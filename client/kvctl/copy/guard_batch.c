@@ -178,6 +178,7 @@ static void apply(struct guard *guard, const struct guard_write *write)
 {
     struct keydir **spaces = guard->prints.spaces;
     struct keydir *own = spaces[write->id.space];
+    guard->changed |= 1u << write->id.space;
     if (write->kind == GUARD_FLUSH) {
         keydir_destroy(own);
         spaces[write->id.space] = NULL;

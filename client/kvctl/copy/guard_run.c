@@ -32,10 +32,16 @@ void guard_note_progress(struct guard *guard, uint64_t count)
         guard->receipt.is_prepared = guard->receipt.exists; /* The position stays. */
         receipt_commit(&guard->receipt, COMPLETE);
     } else if (!target->is_pipelined) { /* A pipeline writes the marker even if a command fails. */
-        target->checkpoint = (struct target_checkpoint){
-            .offset_ms = (int64_t)guard->receipt.id,
-            .state_hash = count > guard->written_count ? count : guard->written_count};
+        guard->queued_count = count > guard->written_count ? count : guard->written_count;
     }
+}
+
+void guard_mark_progress(struct guard *guard)
+{
+    if (guard->queued_count == 0) return;
+    guard->target->checkpoint = (struct target_checkpoint){.offset_ms = (int64_t)guard->receipt.id,
+                                                           .state_hash = guard->queued_count};
+    guard->queued_count = 0;
 }
 
 bool guard_claim(struct guard *guard, uint64_t identity)
@@ -43,6 +49,9 @@ bool guard_claim(struct guard *guard, uint64_t identity)
     struct target *target = guard->target;
     if (target->is_cluster) {
         receipt_open(&guard->receipt, target, identity);
+        receipt_open_extra(&guard->definitions, &guard->receipt, "definitions");
+        if (guard->remembers && !guard->is_exclusive)
+            receipt_open_extra(&guard->inventory, &guard->receipt, "inventory");
         guard->revision = receipt_read_revision(&guard->receipt);
         /* The revision must then last until the next run. */
         guard->persists |= !guard->receipt.is_supported && !guard->is_exclusive;
@@ -59,8 +68,15 @@ bool guard_claim(struct guard *guard, uint64_t identity)
     const bool was_equal = guard->written_count == UINT64_MAX;
     guard->is_repeat = has_marker || guard->receipt.exists;
     guard->age = guard->is_exclusive || was_equal ? GUARD_ALL_NEWER : age_of_import(guard);
-    if (!guard->is_repeat && !guard->is_exclusive)
-        (void)guard_read_libraries(guard, NULL, false); /* None is a conflict. */
+
+    const bool overwrites = conflict_may_write(target->import->choice, true);
+    guard->checks_inventory = guard->receipt.exists && guard->inventory.exists && !has_marker &&
+                              !overwrites;
+    if (overwrites || (!guard->is_repeat && !guard->is_exclusive)) {
+        guard_adopt_definitions(guard);
+    } else {
+        guard_recall_definitions(guard);
+    }
     return has_marker;
 }
 
@@ -80,16 +96,19 @@ bool guard_rehearse(struct guard *guard, void (*run)(void *context), void *conte
 {
     struct target *target = guard->target;
     struct ctl_import *import = target->import;
-    if (doubt == NULL && (import->choice != CONFLICT_NO_CHOICE || import->is_dry_run))
+    if (doubt == NULL && !guard->checks_inventory &&
+        (import->choice != CONFLICT_NO_CHOICE || import->is_dry_run))
         return target_is_ok(target);
     if (target->batch.count > 0) (void)target_commit(target, NULL); /* A failure is sticky. */
 
     const struct ctl_import before = *import;
-    guard->loss_count = 0;
     guard->is_rehearsal = import->is_dry_run = true;
     target->keeps_status = !before.is_dry_run;
-    run(context);
-    (void)target_commit(target, NULL);
+    do { /* A second pass names the deleted keys. */
+        guard->loss_count = 0;
+        run(context);
+        (void)target_commit(target, NULL);
+    } while (guard_recall_deleted(guard));
     guard->is_rehearsal = target->keeps_status = false;
     import->is_dry_run = before.is_dry_run;
     import->copied_count = before.copied_count;
@@ -155,14 +174,21 @@ void guard_require_choice(struct guard *guard)
     import->can_resume = false; /* Not with the same options. */
     ctl_import_fail(
         import, CTL_REFUSED, "conflict",
-        "keys or libraries that were changed on the target after kvctl copied to it: %" PRIu64
-        "; these changes stay. %s",
+        "keys, libraries or indexes that were changed on the target after kvctl copied to it: "
+        "%" PRIu64 "; these changes stay. %s",
         count,
         guard->is_exclusive
             ? "If the application has moved to the target, stop running this command. To "
               "discard the changes, run it once with --prune --overwrite"
             : "Run the command again with --keep-newer to accept that, or with --overwrite "
               "to discard them");
+}
+
+void guard_finish(struct guard *guard)
+{
+    guard_require_choice(guard);
+    guard_record_definitions(guard);
+    guard_record_inventory(guard);
 }
 
 void guard_close(struct guard *guard)

@@ -49,7 +49,9 @@ bool mirror_is_ok(struct mirror *mirror)
 void mirror_commit(struct mirror *mirror)
 {
     const struct target_checkpoint checkpoint = mirror_checkpoint(mirror);
+    const bool has_flush = mirror->target.has_flush;
     if (!mirror_is_ok(mirror) || !target_commit(&mirror->target, &checkpoint)) return;
+    mirror_renew_receipt(mirror, has_flush);
     mirror->import->revision = replay_revision(mirror->shards[0]->replay);
     mirror->import->time_ms = checkpoint.time_ms;
 }
@@ -152,6 +154,7 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
         mirror_survey_standby(mirror);
         return false;
     }
+    if (!mirror->import->prunes) mirror_assume_indexes(mirror);
     mirror_assume_keys(mirror);
     /* The full copy of --prune uses the state that is loaded now. */
     if (mirror->import->prunes || !mirror_is_ok(mirror)) return false;
@@ -161,8 +164,8 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
     mirror->import->is_resumed = true;
     mirror->import->revision = revision_of(checkpoint->index, UINT16_MAX);
     mirror->import->time_ms = checkpoint->time_ms;
-    mirror_assume_indexes(mirror);
     mirror_copy_indexes(mirror, true);
+    guard_record_definitions(&mirror->guard);
     return true;
 }
 

@@ -132,10 +132,10 @@ enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,
 bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_item *item);
 /* Makes mirror.copy read the loaded datasets. */
 void mirror_init_copy(struct mirror *mirror);
-/* With @prunes, this deletes what the source lacks. */
-void mirror_copy_libraries(struct mirror *mirror, bool prunes);
-/* Reports each of the target's libraries as a conflict unless the dataset has it. */
-void mirror_check_libraries(struct mirror *mirror);
+/* Copies the function libraries and search indexes. With @prunes, this deletes what the source lacks. */
+void mirror_copy_definitions(struct mirror *mirror, bool prunes);
+/* Fails a standby's import if that would replace a client's. */
+void mirror_check_definitions(struct mirror *mirror);
 /* Makes the target equal to the dataset, if there is room. @is_first: kvctl has only just started. */
 void mirror_copy(struct mirror *mirror, bool is_first);
 /* Gives the target the expiry times that follow from the source's current clock offsets. */
@@ -161,8 +161,9 @@ void mirror_announce_patch(struct mirror *mirror, uint32_t database,
 void mirror_forget_key(struct mirror *mirror, uint32_t database, struct slice key);
 /* Call when the target equals the dataset. */
 void mirror_refresh_fingerprints(struct mirror *mirror);
-/* Call after a flush or the last write of a standby, and after the verification of an export. */
-void mirror_renew_receipt(struct mirror *mirror);
+/* Call after each commit, so that a standby's receipt follows its last key. A flush may have deleted receipts. */
+void mirror_renew_receipt(struct mirror *mirror, bool has_flushed);
+/* Call after the verification. */
 void mirror_record_export(struct mirror *mirror);
 
 /* ---- mirror_index.c: search indexes ---------------------------------------------------------- */
@@ -170,6 +171,8 @@ void mirror_record_export(struct mirror *mirror);
 /* Creates the source's indexes on the target, or reports that the copy omits them. With @prunes, it also drops those
  * that the source lacks, and replaces those that are not known to be equal. */
 void mirror_copy_indexes(struct mirror *mirror, bool prunes);
+/* Reports the conflicts that pruning would have. */
+void mirror_check_indexes(struct mirror *mirror);
 /* Records that the target has the loaded state's definitions, so that its indexes are not rebuilt. */
 void mirror_assume_indexes(struct mirror *mirror);
 /* See target_index_verify(). */

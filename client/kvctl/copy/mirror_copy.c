@@ -186,7 +186,7 @@ static uint64_t read_libraries(struct mirror *mirror, struct slice stored, bool 
     return conflict_count;
 }
 
-void mirror_check_libraries(struct mirror *mirror)
+static void check_libraries(struct mirror *mirror)
 {
     struct buf stored = {0};
     if (!ctl_import_selects_all(mirror->import)) return;
@@ -216,7 +216,7 @@ static void restore_libraries(struct mirror *mirror, struct slice stored, bool p
     buf_close(&payload);
 }
 
-void mirror_copy_libraries(struct mirror *mirror, bool prunes)
+static void copy_libraries(struct mirror *mirror, bool prunes)
 {
     struct buf stored = {0};
     if (!ctl_import_selects_all(mirror->import)) return;
@@ -233,6 +233,23 @@ void mirror_copy_libraries(struct mirror *mirror, bool prunes)
 }
 
 /* ---- the whole selection --------------------------------------------------------------------- */
+
+void mirror_check_definitions(struct mirror *mirror)
+{
+    if (!mirror->is_standby) return;
+    check_libraries(mirror);
+    mirror_check_indexes(mirror);
+}
+
+/* Definitions are sent before their transaction, so those of a killed follower can be ahead of its marker. */
+void mirror_copy_definitions(struct mirror *mirror, bool prunes)
+{
+    mirror_check_definitions(mirror);
+    if (mirror->is_standby) guard_announce_definitions(&mirror->guard);
+    copy_libraries(mirror, prunes);
+    mirror_copy_indexes(mirror, prunes);
+    guard_record_definitions(&mirror->guard);
+}
 
 static void adopt_offsets(struct mirror *mirror)
 {
@@ -254,6 +271,7 @@ static bool rehearse(struct mirror *mirror, bool is_first)
     if (copy->is_exclusive && may_conflict &&
         mirror_checkpoint(mirror).index < mirror->target.checkpoint.index)
         doubt = "is behind the target, so it was restored or created again";
+    if (may_conflict) mirror_check_definitions(mirror);
     return (!may_conflict && doubt == NULL) || copy_rehearse(copy, doubt);
 }
 
@@ -269,8 +287,7 @@ void mirror_copy(struct mirror *mirror, bool is_first)
     }
     if (!target_commit(&mirror->target, &(struct target_checkpoint){0})) return;
     mirror_begin_writing(mirror);
-    mirror_copy_libraries(mirror, mirror->copy.prunes);
-    mirror_copy_indexes(mirror, mirror->copy.prunes);
+    mirror_copy_definitions(mirror, mirror->copy.prunes);
     copy_keys(&mirror->copy);
     mirror_commit(mirror);
 }

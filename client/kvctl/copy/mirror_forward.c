@@ -149,17 +149,13 @@ void mirror_forward(struct mirror *mirror)
     mirror_raise_tokens(mirror);
     forward_flushes(mirror);
     for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
-    if (count > 0 && shards[0]->journal.has_definition_change) {
-        mirror_copy_libraries(mirror, true);
-        mirror_copy_indexes(mirror, true);
-    }
+    if (count > 0 && shards[0]->journal.has_definition_change)
+        mirror_copy_definitions(mirror, true);
     for (uint32_t i = 0; i < count; i++) {
         const uint64_t expiry_ms = forward_keys(mirror, shards[i], false);
         if (expiry_ms < deadline_ms) deadline_ms = expiry_ms;
     }
-    const bool may_delete_receipt = mirror->is_standby && mirror->target.has_flush;
     mirror_commit(mirror);
-    if (may_delete_receipt && mirror->import->prunes) mirror_renew_receipt(mirror);
     if (target_now_ms(&mirror->target) + CLOCK_ERROR_MS >= deadline_ms) {
         for (uint32_t i = 0; i < count; i++)
             (void)forward_keys(mirror, shards[i], true); /* This pass patches nothing. */

@@ -8,6 +8,8 @@
 #include "storage/base/hash.h"
 
 #define PRUNES_NOTE "prunes"
+#define PRUNES_BIT                                                                                 \
+    UINT64_C(1) /* In the note of a standby's receipt. The other bits identify the checkpoint. */
 /* To check a patch, the whole key is read on both sides. These limit that work for keys that are not small. */
 #define SMALL_SIZE (16u * KIB)
 #define CHECKED_SIZE_MAX (16u * MIB)
@@ -45,9 +47,10 @@ void mirror_record_export(struct mirror *mirror)
     const uint64_t summary = fingerprint_summary(&mirror->guard.prints);
     if (call_source(mirror, "KV.RECEIPT", "PREPARE", NULL) == NULL ||
         call_source(mirror, "KV.RECEIPT", "COMMIT", &summary) == NULL)
-        ctl_note(import->ctl, &import->progress,
-                 "warning: the cluster has not recorded this export, so repeating it would replace "
-                 "newer writes on the target; that needs release 0.6 and +set +exists");
+        ctl_note(
+            import->ctl, &import->progress,
+            "warning: the cluster has not recorded this export, so repeating it would replace "
+            "newer writes on the target; that needs release 0.6 and +set +exists ~kvctl-import:*");
 }
 
 static bool has_changed_since_export(struct mirror *mirror)
@@ -76,7 +79,7 @@ static uint64_t identity_of(const struct mirror *mirror)
 static void accept_prune(struct mirror *mirror, bool has_marker)
 {
     struct guard *guard = &mirror->guard;
-    const uint64_t has_pruned = mirror->is_standby ? guard->receipt.note
+    const uint64_t has_pruned = mirror->is_standby ? guard->receipt.note & PRUNES_BIT
                                                    : guard_get_note(guard, PRUNES_NOTE);
     if (has_pruned != 0 && !conflict_may_write(mirror->import->choice, true)) return;
 
@@ -85,6 +88,7 @@ static void accept_prune(struct mirror *mirror, bool has_marker)
     fingerprint_close(&guard->prints);
     guard->age = GUARD_NONE_NEWER;
     guard_survey(guard);
+    guard_adopt_definitions(guard);
     mirror->replaces_target = mirror->is_standby || has_marker || !has_changed_since_export(mirror);
     if (!mirror->replaces_target) fingerprint_close(&guard->prints);
 }
@@ -132,16 +136,34 @@ void mirror_begin_writing(struct mirror *mirror)
         guard_begin(guard, 0);
     } else if (!mirror->is_standby) {
         guard_set_note(guard, PRUNES_NOTE, mirror->import->prunes);
-    } else if (guard->receipt.note != mirror->import->prunes) {
-        mirror_renew_receipt(mirror);
+    } else {
+        guard->changed = GUARD_ALL_DATABASES; /* All keys have just been checked. */
+        mirror_renew_receipt(mirror, false);
     }
     mirror_raise_tokens(mirror);
 }
 
-void mirror_renew_receipt(struct mirror *mirror)
+static uint64_t checkpoint_note(const struct mirror *mirror)
 {
-    receipt_prepare(&mirror->guard.receipt);
-    receipt_commit(&mirror->guard.receipt, mirror->import->prunes);
+    return mirror->target.checkpoint.state_hash & RECEIPT_NUMBER_MASK & ~PRUNES_BIT;
+}
+
+/* Unlike the marker's revision, the position does not advance while the follower only reports its status. */
+void mirror_renew_receipt(struct mirror *mirror, bool has_flushed)
+{
+    struct guard *guard = &mirror->guard;
+    const uint64_t note = checkpoint_note(mirror) | mirror->import->prunes;
+    if (!mirror->is_standby) return;
+    if (has_flushed) {
+        guard->changed = GUARD_ALL_DATABASES;
+        guard->definitions.exists = false;
+        guard_record_definitions(guard);
+    }
+
+    guard->receipt.omitted = ~guard->changed;
+    if (guard->changed != 0) receipt_prepare(&guard->receipt);
+    if (guard->changed != 0 || note != guard->receipt.note) receipt_commit(&guard->receipt, note);
+    guard->receipt.omitted = guard->changed = 0;
 }
 
 /* ---- a restarted follower -------------------------------------------------------------------- */
@@ -170,29 +192,29 @@ void mirror_assume_keys(struct mirror *mirror)
         target_refresh_status(&mirror->target);
     }
 
-    /* Definitions are sent before their transaction, so those of a killed follower can be ahead of its marker. */
-    if (previous == STANDBY_FINISHED || previous == STANDBY_VERIFYING) {
-        mirror_check_libraries(mirror);
-        if (!conflict_may_write(mirror->import->choice, !mirror_has_same_indexes(mirror)))
-            fail_as_fenced(mirror);
-    } else {
-        (void)guard_read_libraries(&mirror->guard, NULL, false); /* None is a conflict. */
-    }
+    mirror_check_definitions(mirror);
+    if ((previous == STANDBY_FINISHED || previous == STANDBY_VERIFYING) &&
+        !conflict_may_write(mirror->import->choice, !mirror_has_same_indexes(mirror)))
+        fail_as_fenced(mirror);
     guard_audit(&mirror->guard, GUARD_ALL_DATABASES);
 }
 
 void mirror_survey_standby(struct mirror *mirror)
 {
     struct guard *guard = &mirror->guard;
-    const enum standby_state previous = mirror->target.previous_state;
-    const bool has_stopped = standby_has_exited(previous) || previous == STANDBY_VERIFYING;
-    if (guard->receipt.exists && (previous == STANDBY_FINISHED || previous == STANDBY_VERIFYING)) {
+    const bool was_copying = mirror->target.checkpoint.index == 0;
+    if (!was_copying && guard->receipt.exists &&
+        (guard->receipt.note & ~PRUNES_BIT) == checkpoint_note(mirror)) {
         guard->age = GUARD_BY_RECEIPT;
     } else if (guard->revision != 0) {
         guard->age = GUARD_BY_REVISION;
+    } else if (was_copying) {
+        guard->age = GUARD_NONE_NEWER;
     } else {
-        guard->age = has_stopped && mirror->target.checkpoint.index != 0 ? GUARD_ALL_NEWER
-                                                                         : GUARD_NONE_NEWER;
+        guard->age = guard->receipt.exists ? GUARD_BY_RECEIPT : GUARD_ALL_NEWER;
+        ctl_note(mirror->import->ctl, &mirror->import->progress,
+                 "warning: the standby has no record of its follower's last writes, so these can "
+                 "count as conflicts");
     }
     guard_survey(guard);
 }

@@ -59,16 +59,55 @@ static uint64_t list_source(struct mirror *mirror, struct buf *list)
     return count;
 }
 
-static uint64_t list_target(struct mirror *mirror, struct buf *list)
+static bool is_copy_of(struct target *target, const struct buf *list,
+                       const struct index_definition *index)
 {
-    uint64_t count = 0;
-    for (uint8_t database = 0; database < SPACE_DATABASES && includes_indexes(mirror); database++) {
-        const uint64_t number = ctl_import_target(mirror->import, database);
-        if (ctl_import_selects(mirror->import, database) &&
-            (mirror->target.databases >> number & 1) != 0)
-            count += target_index_list(&mirror->target, database, list);
+    struct index_definition listed;
+    return index_list_find(list, index, &listed) && target_index_matches(target, &listed) &&
+           !target_index_has_other_alias(target, &listed);
+}
+
+/* Whether a copy that prunes leaves @index as it is, because the source has not changed it. */
+static bool stays(struct mirror *mirror, const struct buf *source,
+                  const struct index_definition *index)
+{
+    struct index_definition sent;
+    struct index_definition wanted;
+    return index_list_find(&mirror->indexes, index, &sent) &&
+           index_list_find(source, index, &wanted) && slice_equal(sent.stored, wanted.stored) &&
+           slice_equal(sent.aliases, wanted.aliases) &&
+           !target_index_has_other_alias(&mirror->target, &wanted);
+}
+
+/* Adds the @present indexes that pruning must not touch to @kept, and reports the conflicts among them. */
+static void find_kept(struct mirror *mirror, const struct buf *source, const struct buf *present,
+                      struct buf *kept)
+{
+    struct index_definition index;
+    for (struct reader in = reader_of(buf_slice(present));
+         mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        if (is_copy_of(&mirror->target, &mirror->indexes, &index) ||
+            is_copy_of(&mirror->target, source, &index)) {
+            guard_adopt_index(&mirror->guard, &index);
+        } else if (stays(mirror, source, &index) ||
+                   !guard_may_change_index(&mirror->guard, &index)) {
+            index_list_add(kept, &index);
+        }
     }
-    return count;
+    if (mirror->guard.is_exclusive) guard_require_choice(&mirror->guard);
+}
+
+void mirror_check_indexes(struct mirror *mirror)
+{
+    struct buf source = {0};
+    struct buf present = {0};
+    struct buf kept = {0};
+    (void)list_source(mirror, &source);
+    (void)target_index_list_selected(&mirror->target, &present);
+    find_kept(mirror, &source, &present, &kept);
+    buf_close(&source);
+    buf_close(&present);
+    buf_close(&kept);
 }
 
 static bool is_well_formed(struct slice stored)
@@ -100,17 +139,19 @@ static bool copy_index(struct mirror *mirror, const struct index_definition *ind
 }
 
 static bool update_indexes(struct mirror *mirror, const struct buf *source,
-                           const struct buf *present, bool prunes, char why[CTL_IMPORT_WHY_SIZE])
+                           const struct buf *present, const struct buf *kept, bool prunes,
+                           char why[CTL_IMPORT_WHY_SIZE])
 {
     struct index_definition index;
     for (struct reader in = reader_of(buf_slice(present));
          prunes && mirror_is_ok(mirror) && index_list_next(&in, &index);) {
-        if (!index_list_find(source, &index, NULL) &&
-            !target_index_drop(&mirror->target, &index, why))
-            return false;
+        if (index_list_find(source, &index, NULL) || index_list_find(kept, &index, NULL)) continue;
+        guard_forget_index(&mirror->guard, &index);
+        if (!target_index_drop(&mirror->target, &index, why)) return false;
     }
     for (struct reader in = reader_of(buf_slice(source));
          mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        if (index_list_find(kept, &index, NULL)) continue;
         const bool exists = index_list_find(present, &index, NULL);
         if (!copy_index(mirror, &index, exists, prunes, why) ||
             (mirror_is_ok(mirror) && !target_index_add_aliases(&mirror->target, &index, why)))
@@ -124,15 +165,22 @@ static void update_target(struct mirror *mirror, const struct buf *source, bool 
 {
     char why[CTL_IMPORT_WHY_SIZE];
     struct buf present = {0};
+    struct buf kept = {0};
     struct index_definition index;
-    if (prunes || source->size > 0) (void)list_target(mirror, &present);
+    if (prunes || source->size > 0) (void)target_index_list_selected(&mirror->target, &present);
+    if (prunes) find_kept(mirror, source, &present, &kept);
+
     mirror->import->index_count = 0;
-    bool is_done = update_indexes(mirror, source, &present, prunes, why);
+    bool is_done = update_indexes(mirror, source, &present, &kept, prunes, why);
     for (struct reader in = reader_of(buf_slice(source));
-         is_done && prunes && mirror_is_ok(mirror) && index_list_next(&in, &index);)
-        is_done = target_index_prune_aliases(&mirror->target, &index, why);
+         is_done && mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        if (index_list_find(&kept, &index, NULL)) continue;
+        if (prunes) is_done = target_index_prune_aliases(&mirror->target, &index, why);
+        guard_adopt_index(&mirror->guard, &index);
+    }
     if (!is_done) ctl_import_fail(mirror->import, CTL_REFUSED, "target", "%s", why);
     buf_close(&present);
+    buf_close(&kept);
 }
 
 void mirror_copy_indexes(struct mirror *mirror, bool prunes)
@@ -166,7 +214,7 @@ void mirror_assume_indexes(struct mirror *mirror)
 bool mirror_target_has_index(struct mirror *mirror)
 {
     struct buf present = {0};
-    const uint64_t count = list_target(mirror, &present);
+    const uint64_t count = target_index_list_selected(&mirror->target, &present);
     buf_close(&present);
     return count > 0;
 }
@@ -177,7 +225,8 @@ bool mirror_has_same_indexes(struct mirror *mirror)
     struct buf present = {0};
     struct index_definition index;
     if (!includes_indexes(mirror)) return true;
-    bool is_same = list_source(mirror, &source) == list_target(mirror, &present);
+    bool is_same = list_source(mirror, &source) ==
+                   target_index_list_selected(&mirror->target, &present);
     for (struct reader in = reader_of(buf_slice(&source)); is_same && index_list_next(&in, &index);)
         is_same = index_list_find(&present, &index, NULL);
     buf_close(&source);

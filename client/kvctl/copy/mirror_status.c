@@ -270,7 +270,6 @@ void mirror_finish_standby(struct mirror *mirror)
              import->revision);
     mirror->target.standby.updated_ms = target_now_ms(&mirror->target);
     mirror->target.standby.lag_ms = lag_ms;
-    mirror_renew_receipt(mirror);
     mirror_set_state(mirror, STANDBY_VERIFYING);
     mirror_verify(mirror);
     if (text[0] == 0 || !mirror_is_ok(mirror)) return;

@@ -29,7 +29,7 @@ void mirror_raise_tokens(struct mirror *mirror)
 {
     static const char warning[] =
         "warning: the standby rejects KV.FENCE, so its fencing tokens would go back at a "
-        "promotion; upgrade its nodes to release 0.6";
+        "promotion; that command needs release 0.6, and +kv.backup with ~kvctl-import:*";
     struct ctl_import *import = mirror->import;
     if (!mirror->is_standby || import->is_dry_run || !mirror_is_ok(mirror)) return;
     const uint64_t floor = (highest_token(mirror) / STEP + 2) * STEP;

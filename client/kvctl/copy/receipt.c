@@ -9,6 +9,17 @@ static const struct resp_node *query(struct target *target, const struct slice *
     return target_try(target, ctl_import_state_database(target->import), args, count);
 }
 
+static void load(struct receipt *receipt)
+{
+    struct target *target = receipt->target;
+    const struct resp_node *reply = query(
+        target,
+        TARGET_COMMAND("KV.NEWER", slice_text(target->import->name), TARGET_NUMBER(receipt->id)));
+    receipt->is_supported = reply->span == 3;
+    receipt->exists = receipt->is_supported && reply[2].integer >= 0;
+    if (receipt->exists) receipt->note = (uint64_t)reply[2].integer;
+}
+
 void receipt_open(struct receipt *receipt, struct target *target, uint64_t identity)
 {
     const struct slice name = slice_text(target->import->name);
@@ -21,22 +32,36 @@ void receipt_open(struct receipt *receipt, struct target *target, uint64_t ident
     /* The section is empty without shards. An error has a text too. */
     receipt->may_have_shards =
         query(target, TARGET_COMMAND("INFO", slice_text("shards")))->text.size > 0;
-    const struct resp_node *reply = query(
-        target, TARGET_COMMAND("KV.NEWER", name, TARGET_NUMBER(receipt->id)));
-    receipt->is_supported = reply->span == 3;
-    receipt->exists = receipt->is_supported && reply[2].integer >= 0;
-    if (receipt->exists) receipt->note = (uint64_t)reply[2].integer;
+    load(receipt);
+}
+
+void receipt_open_extra(struct receipt *extra, const struct receipt *receipt, const char *name)
+{
+    *extra = (struct receipt){.target = receipt->target,
+                              .id = hash64_seeded(name, strlen(name), receipt->id) &
+                                    RECEIPT_NUMBER_MASK,
+                              .omitted = UINT32_MAX};
+    if (receipt->is_supported) load(extra);
+}
+
+void receipt_set_note(struct receipt *extra, uint64_t note)
+{
+    if (note == (extra->exists ? extra->note : 0)) return;
+    receipt_prepare(extra);
+    receipt_commit(extra, note);
 }
 
 bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, uint32_t count)
 {
     struct target *target = receipt->target;
     const struct ctl_import *import = target->import;
+    const uint32_t wanted = ~receipt->omitted | 1u << ctl_import_state_database(import);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        if ((target->databases >> i & 1) == 0 ||
+        if (((target->databases & wanted) >> i & 1) == 0 ||
             ctl_import_target(import, ctl_import_source(import, i)) != i)
             continue;
-        if (target_try(target, i, args, count)->kind != RESP_SIMPLE) return false;
+        const struct resp_node *reply = target_try(target, i, args, count);
+        if (reply->kind != RESP_SIMPLE && reply->kind != RESP_INT) return false;
         if (!receipt->may_have_shards) break;
     }
     return true;
@@ -44,10 +69,14 @@ bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, 
 
 void receipt_prepare(struct receipt *receipt)
 {
-    receipt->is_prepared = receipt->is_supported && !receipt->target->import->is_dry_run &&
-                           receipt_broadcast(receipt,
-                                             TARGET_COMMAND("KV.RECEIPT", slice_text("PREPARE"),
-                                                            TARGET_NUMBER(receipt->id)));
+    receipt->is_prepared = false;
+    if (!receipt->is_supported || receipt->target->import->is_dry_run) return;
+    /* A transaction across shards is acknowledged before all have applied it, which DBSIZE waits for. If the user may
+     * not run that, kvctl's last keys can count as newer. */
+    if (receipt->may_have_shards)
+        (void)receipt_broadcast(receipt, TARGET_ARGS(slice_text("DBSIZE")));
+    receipt->is_prepared = receipt_broadcast(
+        receipt, TARGET_COMMAND("KV.RECEIPT", slice_text("PREPARE"), TARGET_NUMBER(receipt->id)));
 }
 
 void receipt_commit(struct receipt *receipt, uint64_t note)

@@ -15,10 +15,14 @@ struct receipt {
     bool is_supported, exists;
     bool is_prepared;
     bool may_have_shards;
+    uint32_t omitted; /* A bit for each database that broadcasts skip, unless it has the marker. */
 };
 
 /* Reads the receipt of the command that has the marker import.name and this @identity. */
 void receipt_open(struct receipt *receipt, struct target *target, uint64_t identity);
+/* A further receipt of the same command, of which only the note matters. Without one, the note is 0. */
+void receipt_open_extra(struct receipt *extra, const struct receipt *receipt, const char *name);
+void receipt_set_note(struct receipt *extra, uint64_t note);
 /* After receipt_commit(), the writes that precede receipt_prepare() count as older. A dry run does neither. */
 void receipt_prepare(struct receipt *receipt);
 void receipt_commit(struct receipt *receipt, uint64_t note);

@@ -469,6 +469,7 @@ static bool discard(struct target *target)
 static bool commit(struct target *target, const struct target_checkpoint *checkpoint)
 {
     if (target->staging.count > 0) (void)execute(target, &target->staging, &target->checkpoint);
+    if (target->guard != NULL) guard_mark_progress(target->guard);
     bool is_executed = execute(target, &target->batch, checkpoint) == OUTCOME_EXECUTED;
     if (!is_executed && target_is_ok(target)) is_executed = discard(target);
     if (is_executed) target->staged.size = 0;
@@ -513,7 +514,7 @@ void target_commit_if_full(struct target *target)
 
 void target_finish(struct target *target, bool keeps_marker)
 {
-    if (target->guard != NULL) guard_require_choice(target->guard);
+    if (target->guard != NULL) guard_finish(target->guard);
     if (!keeps_marker) (void)commit(target, NULL); /* A failure is sticky. */
     if (!target_is_ok(target))
         ctl_import_fail(target->import, CTL_REFUSED, "target", "%s; the copy is incomplete",

@@ -2,6 +2,7 @@
 
 #include "client/kvctl/ctl_util.h"
 #include "node/search/schema.h"
+#include "storage/base/hash.h"
 
 #define BUILD_POLL_MS 100
 
@@ -15,11 +16,36 @@ uint64_t target_index_list(struct target *target, uint8_t database, struct buf *
     return names->span - 1;
 }
 
+uint64_t target_index_list_selected(struct target *target, struct buf *list)
+{
+    uint64_t count = 0;
+    if (!target->is_cluster || ctl_import_has_prefix(target->import)) return 0;
+    for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
+        const uint64_t number = ctl_import_target(target->import, database);
+        if (ctl_import_selects(target->import, database) && (target->databases >> number & 1) != 0)
+            count += target_index_list(target, database, list);
+    }
+    return count;
+}
+
 static const struct resp_node *query_info(struct target *target,
                                           const struct index_definition *index)
 {
     return target_try(target, ctl_import_target(target->import, index->database),
                       TARGET_COMMAND("FT.INFO", index->name));
+}
+
+uint64_t target_index_digest(struct target *target, const struct index_definition *index)
+{
+    struct buf stored = {0};
+    const struct resp_node *info = query_info(target, index);
+    const struct resp_node *aliases = ctl_redis_field(info, "aliases");
+    (void)index_list_read_info(info, &stored); /* A part of the definition will do. */
+    uint64_t digest = hash64(stored.data, stored.size);
+    for (uint32_t i = 1; i < aliases->span; i++)
+        digest += hash64(aliases[i].text.data, aliases[i].text.size);
+    buf_close(&stored);
+    return digest | 2;
 }
 
 bool target_index_matches(struct target *target, const struct index_definition *index)
@@ -182,6 +208,15 @@ static bool has_alias(const struct index_definition *index, struct slice alias)
 {
     for (struct reader in = reader_of(index->aliases); in.at != in.end;) {
         if (slice_equal(reader_sized(&in), alias)) return true;
+    }
+    return false;
+}
+
+bool target_index_has_other_alias(struct target *target, const struct index_definition *index)
+{
+    const struct resp_node *aliases = ctl_redis_field(query_info(target, index), "aliases");
+    for (uint32_t i = 1; i < aliases->span; i++) {
+        if (!has_alias(index, aliases[i].text)) return true;
     }
     return false;
 }

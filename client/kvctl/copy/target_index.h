@@ -9,6 +9,12 @@
 /* Adds the names of the indexes in the database that receives the source's @database, and returns their number. A
  * target that rejects FT._LIST, as release 0.3 does, has none. */
 uint64_t target_index_list(struct target *target, uint8_t database, struct buf *list);
+/* The same for all databases whose indexes the copy includes. */
+uint64_t target_index_list_selected(struct target *target, struct buf *list);
+/* A hash of the definition and the aliases that the target's index with that name has. It is never 0. */
+uint64_t target_index_digest(struct target *target, const struct index_definition *index);
+/* Whether that index has an alias that @index lacks. */
+bool target_index_has_other_alias(struct target *target, const struct index_definition *index);
 /* Whether the target's index with that name has an equivalent definition, of the same version. */
 bool target_index_matches(struct target *target, const struct index_definition *index);
 /* For an index whose name the target has. FT.CREATE replaces one that precedes a flush; any other stays. Returns true
