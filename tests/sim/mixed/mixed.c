@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "node/commands/command.h"
+#include "raft/wire.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "tests/sim/check_cache.h"
