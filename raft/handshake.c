@@ -57,6 +57,12 @@ static void take_tls_address(char *text, const char *plain, char *tls)
     *blank = 0;
 }
 
+static void take_tls_addresses(struct peer_identity *said)
+{
+    take_tls_address(said->http_address, said->cluster_client_address, said->tls_cluster_address);
+    take_tls_address(said->http_address, said->client_address, said->tls_client_address);
+}
+
 void handshake_write(const struct peers *peers, uint64_t to, uint8_t type, struct buf *out)
 {
     const struct peer_identity *self = &peers->self;
@@ -318,6 +324,7 @@ struct peer *handshake_inspect(struct peers *peers, struct slice bytes, const ch
         (certified != NULL && is_impostor(peers, peer, slice_text(from.identity.name), certified)))
         return NULL;
 
+    take_tls_addresses(&from.identity);
     *hello = (struct handshake_hello){.identity = from.identity,
                                       .is_outdated = outdated(&frame, &from, peer) != NULL,
                                       .can_rejoin = can_rejoin(&frame, &from, peer),
@@ -336,8 +343,7 @@ static void accept_process(const struct wire_frame *frame, struct introduction *
         (!peer->is_detour || said->start_id != peer->identity.start_id))
         peer->is_unlisted = peer->is_detour;
 
-    take_tls_address(said->http_address, said->cluster_client_address, said->tls_cluster_address);
-    take_tls_address(said->http_address, said->client_address, said->tls_client_address);
+    take_tls_addresses(said);
     peer->identity = *said;
     if (frame->type == WIRE_HELLO) {
         note_promise(&peer->memory, &from->promise);

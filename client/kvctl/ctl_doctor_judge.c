@@ -476,6 +476,14 @@ static uint32_t count_unasked(const struct ctl_doctor *doctor)
     return count;
 }
 
+static bool is_any_held(const struct ctl_doctor *doctor)
+{
+    for (uint32_t i = 0; i < doctor->findings.count; i++) {
+        if (streq(doctor->findings.list[i].code, "member_held")) return true;
+    }
+    return false;
+}
+
 /* Returns true if an election in progress does not explain the missing leader. */
 static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
 {
@@ -486,6 +494,10 @@ static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
     }
     const uint32_t needed = voters / 2 + 1;
     struct finding *split = findings_find(&doctor->findings, "no_majority", "");
+    if (split != NULL && is_any_held(doctor)) {
+        finding_copy(split->advice, sizeof split->advice, slice_text(finding_advice_held));
+        return true;
+    }
     if (up_count < needed) {
         const uint64_t since_ms = remove_finding(doctor, "no_majority", "");
         plan_recovery(doctor, needed);

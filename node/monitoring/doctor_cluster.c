@@ -109,6 +109,8 @@ static const char *unreachable_reason(const struct core *core, uint32_t slot)
 {
     const struct peer *peer = &core->peers->list[slot];
     const char *why = core->outage->members[slot].why;
+    const char *unlisted = outage_address_cause(core, peer);
+    if (unlisted != NULL) return unlisted;
     if (is_linked(core, peer)) return "it is connected but not responding; the process may be hung";
     if (peer->is_connected) return "it accepts connections but does not connect back";
     return why[0] != 0 ? why : "no answer so far";
@@ -210,21 +212,33 @@ static void report_rejected(struct core *core, uint32_t slot)
     }
 }
 
+static void report_held(struct core *core, const struct peer *peer)
+{
+    char cause[CLAIM_TEXT_SIZE];
+    char remedy[CLAIM_TEXT_SIZE];
+    claim_explain(core, peer, cause, remedy);
+    doctor_observe(core, DOCTOR_HELD, leader_in_reach(core) ? FINDING_WARNING : FINDING_CRITICAL,
+                   peer->identity.name, 0, remedy, "%s", cause);
+}
+
 static void report_no_quorum(struct core *core, uint32_t count, uint32_t needed)
 {
     struct buf missing = {0};
+    bool is_held = false;
     for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct peer *peer = &core->peers->list[i];
         if (!peer_exists(peer) || !is_voter(peer) || core->doctor->peers[i].is_reachable) continue;
+        is_held |= outage_address_cause(core, peer) != NULL;
         buf_printf(&missing, "%s%s (%s)", missing.size > 0 ? ", " : "", peer->identity.name,
                    unreachable_reason(core, i));
     }
     buf_u8(&missing, 0);
     doctor_observe(
         core, DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "", 0,
-        "Start the missing members, or restore the network "
-        "connection to them. `kvctl doctor` checks each one. If "
-        "they are permanently lost, see docs/operating/backup.md.",
+        is_held ? finding_advice_held
+                : "Start the missing members, or restore the network "
+                  "connection to them. `kvctl doctor` checks each one. If "
+                  "they are permanently lost, see docs/operating/backup.md.",
         "%s has no quorum and cannot serve requests: it reaches %u of %u voters and needs %u. "
         "Missing: %s.",
         core->identity->name, count, peers_voters(core->peers), needed, (const char *)missing.data);
@@ -245,6 +259,8 @@ static void check_reachability(struct core *core)
         is_refused |= refuses;
         if (!peer_exists(peer) || core->doctor->peers[i].is_reachable || refuses) continue;
         report_rejected(core, i);
+        if (claim_is_held(core, peer)) report_held(core, peer);
+        if (outage_address_cause(core, peer) != NULL) continue;
         report_unreachable(core, i, count > needed ? count - needed : 0);
     }
     if (is_refused || leader_in_reach(core)) return; /* A refused node already reports that. */

@@ -27,7 +27,8 @@ static const struct consequence {
     {"index_full", "index_nearly_full", false},  {"no_majority", "no_leader", true},
     {"no_majority", "member_unreachable", true}, {"no_majority", "link_down", true},
     {"no_majority", "frequent_elections", true}, {"no_leader", "frequent_elections", true},
-    {"shard_zones", "zone_quorum", false},
+    {"shard_zones", "zone_quorum", false},       {"member_held", "member_unreachable", false},
+    {"member_held", "member_down", false},       {"member_held", "member_cut_off", false},
 };
 
 const char *finding_severity_name(enum finding_severity severity)
@@ -80,6 +81,10 @@ const char finding_advice_disk_full[] =
     "for space and not respond. Do not delete files in the data directory. `kvctl disk` shows "
     "reclaimable space. The most recent log, including deleted data, is kept up to the retention "
     "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
+const char finding_advice_held[] =
+    "A member is not admitted at an unlisted address. Start any members that are down. If it has "
+    "moved, run `kvctl member address` or, without a quorum, restart the nodes with a --cluster "
+    "that lists the current addresses.";
 const char finding_advice_lost[] =
     "Overwrite or delete the keys that cannot be read, or restore a backup "
     "(docs/operating/backup.md). Check the disk (`dmesg`, `smartctl`).";

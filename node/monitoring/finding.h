@@ -57,7 +57,7 @@ const char *finding_time_text(uint64_t ms, char text[FINDING_SIZE_TEXT]);
 
 /* Texts shared by the node and kvctl. */
 extern const char finding_advice_connection_limit[], finding_advice_disk_full[],
-    finding_advice_lost[], finding_no_backup[], finding_advice_no_backup[];
+    finding_advice_held[], finding_advice_lost[], finding_no_backup[], finding_advice_no_backup[];
 const char *finding_even_text(uint32_t voters, char text[FINDING_TEXT_SIZE]);
 /* Returns advice for the refused member @name, given the reason text @refusal. */
 const char *finding_refusal_advice(const char *name, const char *refusal,

@@ -7,6 +7,7 @@
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
 #include "node/server/util/context.h"
+#include "node/server/util/logger.h"
 #include "raft/handshake.h"
 
 #define ANSWER_MS 2000u  /* After that, a connection without a PONG may be half-open. */
@@ -14,6 +15,8 @@
 #define SILENT_MS 10000u /* Applies instead while the member's own connection is still open. */
 #define PROBE_MS 3000u
 #define LOOK_MS_MAX 1000u /* A longer gap means that this node was paused, and did not dial. */
+#define SETTLE_MS 1000u   /* The other members may notice the absence that much later. */
+#define REPORT_MS 8000u   /* A report outlasts the reconnect of its process. */
 #define HOLD_MS_MAX 30000u
 #define HOLD_SIZE_MAX (4u * MIB)
 
@@ -37,6 +40,7 @@ void claim_welcomed(struct core *core, const struct peer *peer)
 {
     struct claims *claims = claims_of(core, peer);
     const uint64_t process = peer_process(&peer->identity);
+    claims->held_until_ms = 0;
     for (struct claim *claim = claims->list; claim < claims->list + CLAIMS_MAX; claim++) {
         if (claim->process == process) *claim = (struct claim){0};
         claim->is_duplicate |= claim->process != 0 && claim->link_count != peer->link_count;
@@ -100,11 +104,10 @@ static void probe_listed(struct core *core, struct peer *peer, const struct hand
 }
 
 /* Returns why a claimant cannot be taken for the member at a new address, or NULL. */
-static const char *objection_to_move(const struct core *core, const struct core_link *link,
-                                     const struct peer *peer, const struct peer_identity *claimant)
+static const char *objection_to_move(const struct core *core, const struct peer *peer,
+                                     const struct peer_identity *claimant)
 {
     const struct peers *peers = core->peers;
-    if (ping_reports_outdated(buf_slice(&link->link.in))) return "it has been refused before";
     if (peer->identity.incarnation == 0) return NULL;
     /* The host dials the source of a connection only in place of a host name, which may be cached. */
     if (announces_listed(peer, claimant))
@@ -135,6 +138,81 @@ static void advance(const struct core *core, struct claim_hold *hold, const stru
     hold->received_count = peer->received_count;
 }
 
+bool claim_is_held(const struct core *core, const struct peer *peer)
+{
+    return !peer->is_connected && core->now_ms < claims_of(core, peer)->held_until_ms;
+}
+
+void claim_explain(const struct core *core, const struct peer *peer, char cause[CLAIM_TEXT_SIZE],
+                   char remedy[CLAIM_TEXT_SIZE])
+{
+    const struct claims *claims = claims_of(core, peer);
+    const bool is_known = strcmp(claims->held_address, peer->listed_address) != 0;
+    const bool is_name = !is_known && !listed_is_numeric(peer->listed_address);
+    CHECK(claim_is_held(core, peer));
+    (void)snprintf(cause, CLAIM_TEXT_SIZE,
+                   "%s runs, but does not answer at its listed address %.160s. It may be a copy, "
+                   "and %s does not admit it: %s.",
+                   peer->identity.name, peer->listed_address, core->peers->self.name,
+                   claims->held_why);
+    (void)snprintf(
+        remedy, CLAIM_TEXT_SIZE,
+        "%sIf it has moved, run `kvctl member address %s %.160s`. Without a quorum, restart the "
+        "nodes with a --cluster that lists the current addresses. If it is a copy, stop it.",
+        is_name ? "If its name has a new IP address, wait for DNS. " : "", peer->identity.name,
+        is_known ? claims->held_address : "PEER-ADDRESS");
+}
+
+static void report_held(struct core *core, const struct peer *peer,
+                        const struct peer_identity *claimant, const char *why)
+{
+    struct claims *claims = claims_of(core, peer);
+    const bool is_new = !claim_is_held(core, peer);
+    claims->held_until_ms = core->now_ms + REPORT_MS;
+    claims->held_why = why;
+    memcpy(claims->held_address, claimant->peer_address, sizeof claims->held_address);
+    if (!is_new) return;
+
+    char cause[CLAIM_TEXT_SIZE];
+    char remedy[CLAIM_TEXT_SIZE];
+    claim_explain(core, peer, cause, remedy);
+    logger_write(core, CONFIG_WARN, "peer_held", "%s %s", cause, remedy);
+}
+
+const struct peer_identity *claim_shown(const struct core *core, const struct peer *peer)
+{
+    const struct claims *claims = claims_of(core, peer);
+    const bool is_running = core->now_ms < claims->original_until_ms &&
+                            claims->original.node_id == peer->identity.node_id;
+    return is_running && !peer->is_connected ? &claims->original : &peer->identity;
+}
+
+/* Returns true if the claimant is the member at a new address. Otherwise updates the objection of the hold. */
+static bool confirm_move(struct core *core, struct core_link *link, const struct peer *peer,
+                         const struct peer_identity *claimant, uint64_t wait_ms)
+{
+    struct claim_hold *hold = &link->hold;
+    /* A paused process still accepts connections. */
+    const bool is_absent = !peer->is_dialed && hold->absent_ms >= wait_ms;
+    if (!is_absent || ping_reports_outdated(buf_slice(&link->link.in))) {
+        hold->objection = is_absent ? "it has been refused before" : NULL;
+        hold->poll = (struct claim_poll){0};
+        return false;
+    }
+
+    const char *own = objection_to_move(core, peer, claimant);
+    if (own != NULL) {
+        hold->objection = own;
+        hold->poll = (struct claim_poll){0};
+    } else if (!claim_poll_decide(core, &hold->poll, peer, peer_process(claimant),
+                                  &hold->objection)) {
+        return false;
+    }
+    if (hold->objection == NULL) return true;
+    if (hold->absent_ms >= wait_ms + SETTLE_MS) report_held(core, peer, claimant, hold->objection);
+    return false;
+}
+
 static enum claim_verdict await_member(struct core *core, struct core_link *link, struct peer *peer,
                                        const struct peer_identity *claimant, char *message)
 {
@@ -149,16 +227,14 @@ static enum claim_verdict await_member(struct core *core, struct core_link *link
         link->welcomed = core->peers->self.start_id;
     }
 
-    const char *why = "another process may be there";
-    /* A paused process still accepts connections. */
-    if (!peer->is_dialed && hold->absent_ms >= (is_linked ? SILENT_MS : ABSENT_MS))
-        why = objection_to_move(core, link, peer, claimant);
-    if (why == NULL) return CLAIM_PROCEED;
+    if (confirm_move(core, link, peer, claimant, is_linked ? SILENT_MS : ABSENT_MS))
+        return CLAIM_PROCEED;
     if (hold->held_ms < HOLD_MS_MAX && link->link.in.size < HOLD_SIZE_MAX) return CLAIM_HOLD;
     (void)snprintf(message, 256,
                    "%.40s does not answer at %.70s, and %.50s; if it has moved, run `kvctl member "
                    "address`",
-                   claimant->name, peer->listed_address, why);
+                   claimant->name, peer->listed_address,
+                   hold->objection != NULL ? hold->objection : "another process may be there");
     return CLAIM_CLOSE;
 }
 
@@ -169,8 +245,12 @@ enum claim_verdict claim_judge(struct core *core, struct core_link *link, uint64
     CHECK(link->link.from == 0);
     struct peer *peer = handshake_inspect(core->peers, buf_slice(&link->link.in),
                                           link->link.certified, &hello);
-    if (peer == NULL || hello.has_offer || is_incumbent(peer, &hello.identity))
-        return CLAIM_PROCEED;
+    if (peer == NULL) return CLAIM_PROCEED;
+    if (peer->is_unlisted && hello.is_outdated && announces_listed(peer, &hello.identity)) {
+        claims_of(core, peer)->original = hello.identity;
+        claims_of(core, peer)->original_until_ms = core->now_ms + REPORT_MS;
+    }
+    if (hello.has_offer || is_incumbent(peer, &hello.identity)) return CLAIM_PROCEED;
     *claimed = hello.identity.node_id;
 
     struct claim *claim = record(core, peer, peer_process(&hello.identity));

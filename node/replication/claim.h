@@ -4,8 +4,9 @@
  * process that answers when this node dials it. Until a claim is decided, its connection is held: no frame is
  * processed, and nothing is recorded about the sender.
  *
- *   admitted   The claimant answers this node's own HELLO. Or it has moved: the member stays unreachable, and no
- *              peer has rejected the claimant. Such a process is "unlisted" until it answers at the listed address.
+ *   admitted   The claimant answers this node's own HELLO. Or it has moved: the member stays unreachable, no
+ *              peer has rejected the claimant, and the other voters agree (claim_poll.h). Such a process is
+ *              "unlisted" until it answers at the listed address.
  *   rejected   Another process answers a PING or HELLO that was sent after the claim. Both were alive at the same
  *              time, so a restart is never mistaken for a copy.
  *
@@ -16,11 +17,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/replication/claim_poll.h"
+#include "raft/peer.h"
+
+#define CLAIM_TEXT_SIZE 512u
 #define CLAIMS_MAX 8u /* Per member. A new claim replaces the oldest. */
 
 struct core;
 struct core_link;
-struct peer;
 
 struct claim {
     uint64_t process;    /* See peer_process(); 0: the slot is empty. */
@@ -33,6 +37,11 @@ struct claims {
     struct claim list[CLAIMS_MAX];
     uint32_t next;
     uint64_t probe_ms; /* Until then, only the listed address is dialed. */
+    /* For reports, each until the given time: a move that is held, and a refused original. */
+    uint64_t held_until_ms, original_until_ms;
+    const char *held_why;
+    char held_address[ADDRESS_SIZE_MAX + 1];
+    struct peer_identity original;
 };
 
 /* The state of an incoming connection whose HELLO awaits a decision. */
@@ -43,6 +52,8 @@ struct claim_hold {
     uint64_t held_ms;        /* How long it has been held while this node was running. */
     uint64_t absent_ms;      /* How long of that the member has been continuously unreachable. */
     uint64_t received_count; /* Frames from the member at the last check. */
+    const char *objection;   /* Why it is not taken for a move; NULL: that is undecided. */
+    struct claim_poll poll;
 };
 
 enum claim_verdict {
@@ -63,5 +74,13 @@ void claim_answered(struct core *core, const struct peer *peer, uint64_t number)
 bool claim_may_displace(const struct core *core, const struct peer *peer);
 /* True while no address of @peer may be dialed but the listed one. */
 bool claim_is_probing(const struct core *core, const struct peer *peer);
+
+/* True if @peer seems to have moved, and is not admitted because it may be a copy. */
+bool claim_is_held(const struct core *core, const struct peer *peer);
+/* Describes the cause and the remedy, if claim_is_held(). */
+void claim_explain(const struct core *core, const struct peer *peer, char cause[CLAIM_TEXT_SIZE],
+                   char remedy[CLAIM_TEXT_SIZE]);
+/* Returns the process to list as @peer: the admitted one or, once that is gone, the original that it displaced. */
+const struct peer_identity *claim_shown(const struct core *core, const struct peer *peer);
 
 #endif

@@ -71,11 +71,25 @@ uint32_t outage_in_reach(const struct core *core, uint32_t *needed)
 
 /* ---- reporting ------------------------------------------------------------------------------------------ */
 
+const char *outage_address_cause(const struct core *core, const struct peer *peer)
+{
+    const char *listed = core->peering->listed_address;
+    if (claim_is_held(core, peer)) return "it runs, but is not admitted at an unlisted address";
+    if (peer->is_connected && !peering_linked(core, peer->identity.node_id) && listed[0] != 0 &&
+        strcmp(listed, core->peers->self.peer_address) != 0)
+        return "it has not admitted this node at an unlisted address, which takes `kvctl member "
+               "address` or --cluster";
+    return NULL;
+}
+
 static void put_cause(const struct core *core, uint32_t slot, struct buf *text)
 {
     const struct peer *peer = &core->peers->list[slot];
     const char *why = core->outage->members[slot].why;
-    if (peer->is_connected && peering_linked(core, peer->identity.node_id)) {
+    const char *unlisted = outage_address_cause(core, peer);
+    if (unlisted != NULL) {
+        buf_text(text, unlisted);
+    } else if (peer->is_connected && peering_linked(core, peer->identity.node_id)) {
         buf_text(text, "it is connected, but does not answer: its process, machine or disk hangs");
     } else if (peer->is_connected) {
         buf_printf(text, "it answers, but does not connect to this node, which it knows at %s",

@@ -17,6 +17,7 @@
 #define OUTAGE_WHY_SIZE 256u
 
 struct core;
+struct peer;
 
 enum outage_state { OUTAGE_NONE, OUTAGE_MEMBER, OUTAGE_LEADER };
 
@@ -47,6 +48,8 @@ uint64_t outage_deadline(const struct core *core);
 
 /* Returns the number of reachable members, including this node, and sets @needed to the quorum size. */
 uint32_t outage_in_reach(const struct core *core, uint32_t *needed);
+/* Returns why @peer is unreachable if the cause is its unlisted address, or that of this node. Otherwise NULL. */
+const char *outage_address_cause(const struct core *core, const struct peer *peer);
 /* Appends "1 of 3 nodes reachable, 2 needed", then the name, duration and cause for each unreachable member. */
 void outage_describe(const struct core *core, struct buf *text);
 /* Adds the same information to the open map of @json. */

@@ -6,8 +6,11 @@
 #include "node/server/util/context.h"
 
 #define BODY_SIZE 12u
+#define POLL_SIZE 28u
 #define FLAG 1u
 #define FLAG_OUTDATED 2u
+#define OPINION_SHIFT 2u
+#define OPINION_MASK 3u
 #define OVERDUE_MS 3000u
 #define STOPPING_MS 2u       /* PING interval while the node is stopping */
 #define SHARD_PING_MS 30000u /* Shard 0 measures the round trips between the same nodes. */
@@ -19,11 +22,17 @@ static uint64_t clock_ns(const struct core *core)
     return net->clock_ns != NULL ? net->clock_ns(net->context) : core->now_ms * 1000000;
 }
 
-static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t number, bool flag)
+static void put_body(const struct core *core, uint8_t *body, uint64_t number, uint32_t flags)
+{
+    put_u64(body, number);
+    put_u32(body + 8, flags | (core->peers->self_refused ? FLAG_OUTDATED : 0));
+}
+
+static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t number,
+                 uint32_t flags)
 {
     uint8_t body[BODY_SIZE];
-    put_u64(body, number);
-    put_u32(body + 8, (flag ? FLAG : 0) | (core->peers->self_refused ? FLAG_OUTDATED : 0));
+    put_body(core, body, number, flags);
     return peer_send(core->peers, peer, type, slice_of(body, sizeof body));
 }
 
@@ -31,8 +40,25 @@ bool ping_send(struct core *core, struct peer *peer, uint64_t number)
 {
     CHECK((number & WALL_CLOCK_REQUEST) == 0);
     return peer->is_connected && peer->level >= WIRE_LEVEL_TYPES &&
-           core->peers->self_level >= WIRE_LEVEL_TYPES &&
-           send(core, peer, WIRE_PING, number, false);
+           core->peers->self_level >= WIRE_LEVEL_TYPES && send(core, peer, WIRE_PING, number, 0);
+}
+
+bool ping_poll(struct core *core, struct peer *peer, uint64_t number, uint64_t node_id,
+               uint64_t process)
+{
+    if (peer->level < WIRE_LEVEL_FINALIZE) return ping_send(core, peer, number);
+    uint8_t body[POLL_SIZE];
+    put_body(core, body, number, 0);
+    put_u64(body + BODY_SIZE, node_id);
+    put_u64(body + BODY_SIZE + 8, process);
+    return peer_send(core->peers, peer, WIRE_PING, slice_of(body, sizeof body));
+}
+
+static uint32_t opinion_flags(const struct core *core, struct slice ping)
+{
+    if (ping.size < POLL_SIZE) return 0;
+    const uint8_t *poll = ping.data + BODY_SIZE;
+    return (uint32_t)claim_poll_opinion(core, get_u64(poll), get_u64(poll + 8)) << OPINION_SHIFT;
 }
 
 static bool is_from_outdated(const struct wire_frame *frame)
@@ -68,7 +94,7 @@ static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *r
     if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES ||
         core->peers->self_level < WIRE_LEVEL_TYPES)
         return;
-    if (!send(core, peer, WIRE_PING, ++core->pings->count, is_parting)) return;
+    if (!send(core, peer, WIRE_PING, ++core->pings->count, is_parting ? FLAG : 0)) return;
     row->number = core->pings->count;
     row->sent_ms = core->now_ms;
     row->sent_ns = clock_ns(core);
@@ -158,17 +184,22 @@ enum err ping_receive(struct core *core, const struct wire_frame *frame)
     struct ping_row *row = &core->pings->rows[peer - core->peers->list];
     const uint64_t number = get_u64(frame->body.data);
     if ((number & WALL_CLOCK_REQUEST) != 0) return wall_clock_receive(core->shard, frame);
-    const bool flag = (get_u32(frame->body.data + 8) & FLAG) != 0;
+    const uint32_t flags = get_u32(frame->body.data + 8);
+    const bool flag = (flags & FLAG) != 0;
     if (frame->type == WIRE_PING) {
         peer->has_pinged = true;
         peer->is_outdated = is_from_outdated(frame);
-        (void)send(core, peer, WIRE_PONG, number, flag && forwards_nothing_to(core, frame->from));
+        const bool is_done = flag && forwards_nothing_to(core, frame->from);
+        (void)send(core, peer, WIRE_PONG, number,
+                   (is_done ? FLAG : 0) | opinion_flags(core, frame->body));
     } else if (number == row->number && number != 0) {
         row->number = 0;
         row->round_trip_us = (clock_ns(core) - row->sent_ns) / 1000 + 1;
         if (row->is_parting) row->has_stopped_forwarding = flag;
     } else {
         claim_answered(core, peer, number);
+        claim_poll_answered(core, peer, number,
+                            (enum claim_opinion)(flags >> OPINION_SHIFT & OPINION_MASK));
     }
     return OK;
 }

@@ -4,6 +4,8 @@
  *   PONG   0 u64 the number of the PING   8 u32 flags: 1, the sender forwards nothing to the receiver
  *
  * Flag 2 of both: the sender was refused as an outdated copy, and does not vote.
+ * A PING of a poll (claim_poll.h) continues with 12 u64 node id, 20 u64 process. Bits 2 and 3 of its PONG's flags are
+ * an enum claim_opinion.
  * A number with its top bit set belongs to node/engine/wall_clock.h.
  *
  * These frames use the same queues and event loop as all others, so the round trip equals that of Raft messages. */
@@ -70,6 +72,9 @@ bool ping_none_forwarding(const struct core *core);
 /* Sends an extra PING, which also reports whether this node is outdated. claim_answered() gets the PONG. Returns false
  * if it was not sent. */
 bool ping_send(struct core *core, struct peer *peer, uint64_t number);
+/* Likewise, and asks whether @process may be admitted as @node_id. claim_poll_answered() gets the PONG. */
+bool ping_poll(struct core *core, struct peer *peer, uint64_t number, uint64_t node_id,
+               uint64_t process);
 /* True if a PING among the encoded @frames reports that its sender is outdated. */
 bool ping_reports_outdated(struct slice frames);
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """F48: copies of nodes that run beside their originals, and clusters whose addresses all change."""
 
+import json
 import os
 import shutil
-import time
 import unittest
 
 import harness
@@ -12,6 +12,7 @@ from sharding import ShardedCluster
 
 SMALL = {"segment_size": "1mb"}
 DUPLICATE = "was running as this member"
+HELD = "does not admit it"
 KEYS = [f"k{number}" for number in range(16)]
 
 
@@ -37,6 +38,19 @@ class Case(unittest.TestCase):
 
     def expect(self, node, value):
         self.assertEqual([value] * len(KEYS), wait_until("reads succeed", lambda: node.call("MGET", *KEYS), 40, 0.1))
+
+    def expect_held(self, moved, why, *views):
+        """Doctor names the cause and the remedy, whichever node it asks first."""
+        def explains(node):
+            findings = json.loads(self.cluster.kvctl("-o", "json", "doctor", nodes=[node]).stdout)["findings"]
+            own = [one for one in findings if one["member"] == moved.name or one["code"] == "no_majority"]
+            return "member_held" in str(own) and "network" not in str(own) and str(own)
+
+        for node in views:
+            text = wait_until("doctor explains the hold", lambda: explains(node), 30, 0.3)
+            for part in why, f"kvctl member address {moved.name} {moved.host}:{moved.peer_port}", "--cluster":
+                self.assertIn(part, text)
+                self.assertIn(part, views[0].log())
 
 
 class Copies(Case):
@@ -125,31 +139,32 @@ class Copies(Case):
             wait_log(node, f"{copy.name} is at {copy.host}:{copy.peer_port}")
         copy.kill()
 
-    def expect_no_second_copy(self, refused, last):
-        """Admitting a copy of the stopped node `last` would leave two of three originals refused."""
+    def test_a_refused_original_is_shown_and_no_second_copy_is_admitted(self):
+        first, refused, last = self.start(Cluster(**SMALL))
+        self.displace(refused, first, last)
+        last.kill()
+        wait_log(refused.start(), "neither votes")
+        self.assertRegex(self.cluster.kvctl("status", nodes=[first]).stdout, f"(?m)^{refused.name} .*refused by")
+
         copy = self.copy(last).start()
-        wait_log(copy, "connected to")
-        time.sleep(4)  # Twice as long as an admission takes.
+        wait_log(first, f"{last.host}:{last.peer_port}. It may be a copy")
         copy.kill()
         self.expect(last.start(), b"old")
         wait_log(refused, "the quarantine is over")
         self.assertNotIn("neither votes", last.log())
 
-    def test_a_refused_original_admits_no_copy(self):
-        first, refused, last = self.start(Cluster(**SMALL))
-        last.kill()
-        self.displace(refused, first)
-        wait_log(refused.start(), "neither votes")
-        self.expect_no_second_copy(refused, last)
-
-    def test_the_peer_of_a_refused_original_admits_no_copy(self):
-        first, refused, last = self.start(Cluster(**SMALL))
-        first.kill()
-        self.displace(refused, last)
-        wait_log(refused.start(), "neither votes")
-        last.kill()
-        first.start()
-        self.expect_no_second_copy(refused, last)
+    def test_a_copy_does_not_complete_a_quorum(self):
+        first, original, last = self.start(ShardedCluster(3, split=[0], **SMALL))
+        for node in original, last:
+            node.kill()
+        copy = self.copy(original).start()
+        wait_log(first, HELD, 2)
+        with self.assertRaisesRegex(Exception, "CLUSTERDOWN|NOLEADER"):
+            first.call("SET", KEYS[0], "lost")
+        copy.kill()
+        self.expect(original.start(), b"old")
+        self.expect(last.start(), b"old")
+        self.expect_unharmed()
 
     def test_two_refused_originals_do_not_wait_for_each_other(self):
         *others, second, first = self.start(Cluster(5, **SMALL))
@@ -174,6 +189,32 @@ class Copies(Case):
 
 
 class Addresses(Case):
+    def move(self, node):
+        node.kill()
+        node.peer_port = harness.free_port()
+        return node.start()
+
+    def test_a_move_without_a_quorum_needs_the_option(self):
+        first, moved, last = self.start(Cluster(**SMALL))
+        last.kill()
+        self.expect_held(self.move(moved), "no quorum of the other voters", first, moved)
+        for node in first, moved:
+            node.kill()
+            node.start({"cluster": listing(self.cluster.nodes)})
+        self.expect(moved, b"old")
+
+    def test_a_second_move_needs_the_command(self):
+        first, second, third = self.start(Cluster(**SMALL))
+        self.expect(self.move(second), b"old")
+        self.expect_held(self.move(third), "not at its address", first, third)
+        self.cluster.kvctl("member", "address", third.name, f"{third.host}:{third.peer_port}", nodes=[first])
+        self.expect(third, b"old")
+
+    def test_one_of_a_pair_moves(self):
+        _, moved = self.start(Cluster(2, **SMALL))
+        self.expect(self.move(moved), b"old")
+        self.cluster.member("ADDRESS", moved.name, f"{moved.host}:{moved.peer_port}")
+
     def test_all_addresses_change_after_members_have_joined(self):
         cluster = self.enterContext(ShardedCluster(1, shards=1, **SMALL))
         for name in "second", "third":

@@ -97,7 +97,10 @@ class Members(unittest.TestCase):
             moved.terminate()
             moved.peer_port = harness.free_port()
             moved.start().wait_serving()
-            cluster.member("ADDRESS", moved.name, f"{moved.host}:{moved.peer_port}")
+            # Unlike KV.MEMBER, kvctl waits until the change is committed.
+            done = cluster.kvctl("member", "address", moved.name, f"{moved.host}:{moved.peer_port}")
+            self.assertEqual(0, done.returncode, done.stderr)
+            cluster.wait_converged()
             harness.wait_until("all know it", lambda: all(
                 f":{moved.peer_port}".encode() in node.call("KV.MEMBERS")[cluster.nodes.index(moved)][2]
                 for node in cluster.nodes))

@@ -238,6 +238,14 @@ class Addresses(unittest.TestCase):
                 self.assertEqual(EXIT_CLEAN, restarted.terminate())
                 restarted.start().wait_serving(60)
 
+            # Without a quorum of the others, only the record tells the member from a copy.
+            cluster.nodes[0].kill()
+            restarted.kill()
+            restarted.start()
+            wait_log(cluster.nodes[1], "no quorum of the other voters", "wait for DNS")
+            names.set(node2=["127.0.0.1"], node3=["127.0.0.1"])
+            restarted.wait_serving(60)
+
 
 if __name__ == "__main__":
     harness.main()

@@ -2,6 +2,7 @@
  * started, and whoever else has not met it. */
 #include "tests/sim/scenario.h"
 
+#include "node/replication/claim.h"
 #include "node/server/util/context.h"
 #include "raft/replica.h"
 #include "storage/store.h"
@@ -346,5 +347,57 @@ TEST(copy, f48_only_a_minority_is_accepted_at_unlisted_addresses)
     crash_patient(sim);
     move_patient(sim, 1);
     start_and_serve(sim);
+    scenario_end(sim);
+}
+
+/* Cuts both directions, without closing the connections. */
+static void cut(struct sim *sim, uint32_t one, uint32_t other)
+{
+    sim_net_block(sim, one, other);
+    sim_net_block(sim, other, one);
+}
+
+static void expect_copy_held(struct sim *sim, uint32_t at, const char *why)
+{
+    char cause[CLAIM_TEXT_SIZE];
+    char remedy[CLAIM_TEXT_SIZE];
+    struct core *core = sim->nodes[at].core;
+    const struct peer *peer = patient_at(sim, at);
+    struct link *link = sim_copy_greet(&sim->nodes[patient], &sim->nodes[at], "copy:1");
+    EXPECT_TRUE(link != NULL);
+    sim_run_for(sim, 25000);
+    EXPECT_FALSE(peer->is_unlisted);
+    EXPECT_TRUE(claim_is_held(core, peer));
+    claim_explain(core, peer, cause, remedy);
+    EXPECT_TRUE(strstr(cause, why) != NULL);
+    core_link_closed(core, link);
+}
+
+TEST(copy, f48_no_copy_is_admitted_behind_a_partition_or_a_broken_link)
+{
+    for (uint64_t seed = 81; seed <= 84; seed++) {
+        struct sim *sim = begin(seed, 1);
+        const uint32_t leader = sim_leader(sim);
+        const bool is_partition = seed % 2 == 0;
+        sim_run_for(sim, 1000);
+        cut(sim, leader, patient);
+        if (is_partition) cut(sim, leader, (leader + 2) % 3);
+        expect_copy_held(sim, leader, is_partition ? "no quorum" : "still talks to the original");
+        sim_net_heal(sim);
+        EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
+        scenario_end(sim);
+    }
+}
+
+/* The third node would still accept the original, and have a quorum with it. */
+TEST(copy, f48_a_voter_that_has_not_met_the_copy_does_not_confirm_it)
+{
+    struct sim *sim = begin(85, 1);
+    const uint32_t leader = sim_leader(sim);
+    sim_run_for(sim, 1000);
+    scenario_isolate(sim, patient, true, true);
+    expect_copy_held(sim, leader, "no quorum");
+    sim_net_heal(sim);
+    EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
     scenario_end(sim);
 }

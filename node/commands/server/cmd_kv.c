@@ -15,6 +15,7 @@
 #include "node/monitoring/overview.h"
 #include "node/pubsub/feeds/assembly.h"
 #include "node/pubsub/feeds/contents.h"
+#include "node/replication/claim.h"
 #include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/roster.h"
 #include "node/replication/leader.h"
@@ -343,7 +344,7 @@ void cmd_kv_members(struct eval *eval)
         if (members[i].id == core->identity->node_id) {
             put_row(eval, &core->peers->self, members[i].is_voter, true);
         } else if (peer != NULL) {
-            put_row(eval, &peer->identity, members[i].is_voter, peer->is_connected);
+            put_row(eval, claim_shown(core, peer), members[i].is_voter, peer->is_connected);
         } else {
             (void)snprintf(unauthenticated.peer_address, sizeof unauthenticated.peer_address, "%s",
                            members[i].address);
