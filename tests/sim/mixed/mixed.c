@@ -154,7 +154,7 @@ static const char *set_up(struct mixed *mixed, struct buf *line)
     line->size = 0;
     for (;; sim_run_for(sim, STEP_MS)) {
         const char *reply = sim_ask(sim, 0, SETUP_MS, (const char *)line->data);
-        if (reply[0] == '+' || reply[0] == '$' || sim->has_failed) return reply;
+        if (reply[0] == '+' || reply[0] == '$' || reply[0] == ':' || sim->has_failed) return reply;
         if (mixed_now_ms(mixed) > end_ms || strncmp(reply, "-ERR", strlen("-ERR")) == 0)
             sim_fail(sim, "%.20s fails in a healthy cluster: %s", (const char *)line->data, reply);
     }
