@@ -95,7 +95,8 @@ class LaggingClock(Outage):
         client = self.start(self.cluster(3, start=False, election_timeout=1000))
         client.call("SET", "offer", 1, "EXAT", int(time.time()) + HOUR // 2)
         client = self.restart(HOUR, -HOUR)
-        is_late = int(client.call("TIME")[0]) < time.time() + HOUR / 2
+        # A script runs on the leader. A follower uses its own clock until the next heartbeat.
+        is_late = int(client.call("EVAL", "return redis.call('TIME')", 1, "offer")[0]) < time.time() + HOUR / 2
         with expected_failure(r"\(True, 1\) != \(False, 0\)"):
             self.assertEqual((is_late, client.call("EXISTS", "offer")), (False, 0))
 
