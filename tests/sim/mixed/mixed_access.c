@@ -49,7 +49,8 @@ void mixed_access_rules(const struct mixed *mixed, const struct mixed_user *user
     if (all != NULL) buf_printf(out, " %s*", all);
     if ((user->readable & user->writable) == EVERY_KEY) return;
 
-    buf_text(out, " ~[a-z]* ~hot*"); /* The keys and the range of mixed_stall.c. */
+    /* The keys and the range of mixed_stall.c, but not those of kvctl. */
+    buf_text(out, " ~[a-z] ~[a-jl-z]* ~k[^v]* ~hot*");
     for (uint32_t i = 0; i < MIXED_NAMES; i++) {
         const char *name = mixed->generator.names[i];
         const char *prefix = prefixes[user->readable >> i & 1][user->writable >> i & 1];
