@@ -55,6 +55,11 @@ class Mixed(unittest.TestCase):
 
     def test_a_rollback_while_the_wall_clock_lags_expires_nothing_early(self):
         cluster = self.enterContext(Cluster(start=False, **PATIENT))
+        for node in cluster.nodes:
+            node.bin = RELEASE_0_5
+        for node in cluster.start().nodes:
+            node.kill()
+            node.bin = None
         keys = Keys(start_with_lag(cluster))
         kill_all(cluster)
         for node in cluster.nodes:
