@@ -33,7 +33,7 @@ class AdmittedCopies(Case):
         shutil.copytree(node.data, copy.data)
         return copy
 
-    def expect_one_history(self, writers, readers):
+    def write_and_read(self, writers, readers):
         for node in writers:
             node.start()
         wait_until("a write succeeds", lambda: writers[0].call("SET", "key", "new"), 40)
@@ -41,23 +41,27 @@ class AdmittedCopies(Case):
             node.kill()
         for node in readers:
             node.start()
-        value = wait_until("a read succeeds", lambda: readers[0].call("GET", "key"), 40)
-        with expected_failure("b'old' != b'new'"):
-            self.assertEqual(value, b"new")
+        return wait_until("a read succeeds", lambda: readers[0].call("GET", "key"), 40)
 
     def test_a_copy_at_the_listed_address(self):
         first, second, third = self.stopped(3)
         copy = self.copy(second)
         copy.peer_port = second.peer_port
-        self.expect_one_history([first, copy], [second, third])
+        value = self.write_and_read([first, copy], [second, third])
+        with expected_failure("b'old' != b'new'"):
+            self.assertEqual(value, b"new")
 
     def test_a_voter_of_release_0_5(self):
         first, second, third = self.stopped(3, "release-0.5")
-        self.expect_one_history([first, self.copy(second)], [second, third])
+        value = self.write_and_read([first, self.copy(second)], [second, third])
+        with expected_failure("b'old' != b'new'"):
+            self.assertEqual(value, b"new")
 
     def test_copies_of_both_voters_of_a_pair(self):
         first, second = self.stopped(2)
-        self.expect_one_history([first, self.copy(second)], [second, self.copy(first)])
+        value = self.write_and_read([first, self.copy(second)], [second, self.copy(first)])
+        with expected_failure("b'old' != b'new'"):
+            self.assertEqual(value, b"new")
 
 
 class Crashes(Case):

@@ -86,7 +86,7 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
             "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",
             "stream_retries": "release-0.4", "upgrade_0_5": "release-0.5", "upgrade_expiry": "release-0.5",
-            "abandon_0_5": "release-0.5", "kvctl_commands": "release-0.5"}
+            "operations": "release-0.5", "abandon_0_5": "release-0.5", "kvctl_commands": "release-0.5"}
 
 # The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
 # tests with real processes, and shards have their own threads only there.
