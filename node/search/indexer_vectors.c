@@ -32,7 +32,7 @@ static uint64_t node_usage(const struct indexer *indexer)
         if (contents->vectors.state != SEARCH_VECTORS_COMPLETE)
             planned -= search_vectors_size(contents);
         if (contents->vectors.state == SEARCH_VECTORS_FILLING)
-            planned += contents->vectors.needed_size;
+            planned += contents->vectors.needed_size + contents->vectors.excess_size;
         if (planned > index->measured_size) size += planned - index->measured_size;
     }
     return memory_own_size(shard) + ceiling_other_size(shard) + ceiling_note_uncounted(shard, size);
@@ -67,11 +67,13 @@ static void drop_largest(const struct indexer *indexer)
     (void)search_vectors_drop(&index->contents, 0); /* advance() frees them. */
 }
 
+/* Without the excess, tables that take more than their estimate would be filled and dropped without end. */
 static bool may_fill(const struct indexer *indexer, const struct indexer_index *index)
 {
     const uint64_t limit = node_limit(indexer->core->shard);
     return !index->is_building && index->stall == INDEXER_RUNNING &&
-           node_usage(indexer) + index->contents.vectors.needed_size <=
+           node_usage(indexer) + index->contents.vectors.needed_size +
+                   index->contents.vectors.excess_size <=
                limit - limit / MARGIN_SHARE;
 }
 

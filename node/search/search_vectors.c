@@ -103,7 +103,12 @@ uint64_t search_vectors_size(const struct search_index *index)
 
 bool search_vectors_drop(struct search_index *index, uint64_t count)
 {
-    index->vectors.state = SEARCH_VECTORS_DROPPED;
+    struct search_vectors *vectors = &index->vectors;
+    if (vectors->state == SEARCH_VECTORS_COMPLETE) {
+        const uint64_t size = search_vectors_size(index);
+        vectors->excess_size = size > vectors->needed_size ? size - vectors->needed_size : 0;
+    }
+    vectors->state = SEARCH_VECTORS_DROPPED;
     for (uint32_t i = 0; index->vectors.tables != NULL && i < index->schema.field_count; i++) {
         if (!vector_table_free_some(&index->vectors.tables[i], count)) return false;
     }

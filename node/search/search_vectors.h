@@ -24,6 +24,7 @@ struct search_vectors {
     uint32_t
         unfilled_count;   /* While filling: the documents in the slots below this may lack rows. */
     uint64_t needed_size; /* About what complete tables take. */
+    uint64_t excess_size; /* What they took beyond that when they were last complete. */
 };
 
 /* Call when @document joins or leaves the index. Both may pause. */
