@@ -3,7 +3,6 @@
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/shard.h"
-#include "node/engine/view.h"
 
 #define EXPIRED_EFFECTS_MAX 24576u /* Expired keys that reads may still delete in one batch. */
 
@@ -98,35 +97,13 @@ NOINLINE void eval_expire_found(struct eval *eval, struct slice key,
     }
 }
 
-/* Read-only jobs do not exclude each other, but one that has paused expiry may be reading these fields. */
-static bool are_fields_kept_alive(struct eval *eval, struct slice key)
-{
-    struct shard *shard = eval->shard;
-    struct metadata metadata;
-    if (shard->jobs.paused_ms == 0 ||
-        view_subkeys(shard, space_of_keys(eval->database), key, &metadata) != KEY_HASH)
-        return false;
-    for (uint32_t i = 0; i < 2; i++) {
-        const struct lock_request request = {.access = LOCK_EXPIRE,
-                                             .database = eval->database,
-                                             .key = key,
-                                             .expiry_ms = metadata.dues[i]};
-        if (!moment_passed(eval->gone, request.expiry_ms)) continue;
-        lock_wound_for_expiry(shard, &request);
-        if ((lock_check(shard, &request) & LOCK_BY_JOB) != 0) return true;
-    }
-    return false;
-}
-
 bool eval_expire_fields(struct eval *eval, struct slice key)
 {
     struct shard *shard = eval->shard;
     if (eval->is_local || eval->is_applied || !has_capacity_to_expire(&shard->batches))
         return false;
     if (lock_check_write(shard, shard->jobs.running, eval->database, key) != 0) return false;
-    if (are_fields_kept_alive(eval, key)) return false;
-    gc_fields(shard, eval->database, key, eval->gone, eval_joined(eval));
-    return true;
+    return gc_fields(shard, eval->database, key, eval->gone, eval_joined(eval));
 }
 
 void eval_note_count(struct eval *eval)

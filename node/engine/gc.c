@@ -104,9 +104,9 @@ NOINLINE uint32_t gc_remove(struct shard *shard, const struct effect *effect)
 /* ---- fields that expire ---------------------------------------------------------------------------------- */
 
 /* Appends to @keys the ELEMENT_DUE keys that have expired by one clock, and removes them from the count and dues of
- * @metadata. */
-static void list_due(struct shard *shard, uint16_t space, struct metadata *metadata,
-                     uint32_t by_wall, struct moment now, struct buf *keys)
+ * @metadata. Returns the latest of their expiries, or 0. */
+static uint64_t list_due(struct shard *shard, uint16_t space, struct metadata *metadata,
+                         uint32_t by_wall, struct moment now, struct buf *keys)
 {
     const struct keydir_entry *entries[GC_FIELDS_MAX + 1];
     const struct order_range range = order_range(shard, space, &metadata->id, ELEMENT_DUE, false);
@@ -116,11 +116,13 @@ static void list_due(struct shard *shard, uint16_t space, struct metadata *metad
     uint64_t count = by_wall ? order_count(&range) - middle : middle;
     if (count > GC_FIELDS_MAX) count = GC_FIELDS_MAX + 1;
     order_list(&range, by_wall ? middle : 0, (uint32_t)count, entries);
+    uint64_t latest = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct slice key = keydir_info(entries[i]).key;
         metadata->dues[by_wall] = element_number(key.data + ELEMENT_PREFIX_SIZE);
-        if (i == GC_FIELDS_MAX || keys->size >= BATCH_SIZE_SOFT / 4) return;
-        if (!moment_passed(now, metadata->dues[by_wall])) return;
+        if (i == GC_FIELDS_MAX || keys->size >= BATCH_SIZE_SOFT / 4) return latest;
+        if (!moment_passed(now, metadata->dues[by_wall])) return latest;
+        latest = metadata->dues[by_wall];
         buf_sized(keys, key);
         /* Only a disk read could tell change feeds a long name. */
         if (long_name_is_reference(
@@ -129,6 +131,18 @@ static void list_due(struct shard *shard, uint16_t space, struct metadata *metad
         metadata->count--;
     }
     metadata->dues[by_wall] = 0;
+    return latest;
+}
+
+/* Read-only jobs do not exclude each other, but one that has paused expiry may be reading the field. */
+static bool is_kept_alive(struct shard *shard, uint32_t database, struct slice key,
+                          uint64_t expiry_ms)
+{
+    const struct lock_request request = {
+        .access = LOCK_EXPIRE, .database = database, .key = key, .expiry_ms = expiry_ms};
+    if (shard->jobs.paused_ms == 0) return false;
+    lock_wound_for_expiry(shard, &request);
+    return (lock_check(shard, &request) & LOCK_BY_JOB) != 0;
 }
 
 static void delete_fields(struct shard *shard, uint32_t database, struct slice keys, uint8_t joined)
@@ -149,7 +163,7 @@ static void delete_fields(struct shard *shard, uint32_t database, struct slice k
     }
 }
 
-NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
+NOINLINE bool gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
                         uint8_t joined)
 {
     struct metadata before;
@@ -158,16 +172,22 @@ NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key
                             .space = space_of_keys(database),
                             .key = key,
                             .expiry_ms = EVENT_HEXPIRED};
-    if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return;
+    if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return true;
     const struct lock_request request = {
         .access = LOCK_EXPIRE, .database = database, .key = key, .metadata = &before};
-    if (lock_check(shard, &request) != 0) return;
+    if (lock_check(shard, &request) != 0) return true;
 
     struct metadata after = {.flags = before.flags & (METADATA_SUBKEYS | METADATA_LONG_NAMES),
                              .id = before.id,
                              .count = before.count};
-    list_due(shard, space_of_elements(database), &after, 0, now, &bytes);
-    list_due(shard, space_of_elements(database), &after, 1, now, &bytes);
+    for (uint32_t by_wall = 0; by_wall < 2; by_wall++) {
+        const uint64_t latest = list_due(shard, space_of_elements(database), &after, by_wall, now,
+                                         &bytes);
+        if (!is_kept_alive(shard, database, key, latest)) continue;
+        buf_close(&bytes);
+        return false;
+    }
+
     delete_fields(shard, database, buf_slice(&bytes), joined);
     effect.flags = EFFECT_FLAGS_OF(KEY_HASH) | (bytes.size > 0 ? EFFECT_FLAG_JOINED : joined);
     if (bytes.size > 0) after.events[0] = EVENT_HEXPIRED;
@@ -181,6 +201,7 @@ NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key
     view_change(shard, effect);
     gc_retime(shard, database, key, before.dues, after.dues);
     buf_close(&bytes);
+    return true;
 }
 
 bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *timer)

@@ -53,8 +53,8 @@ void gc_replace(struct shard *shard, const struct effect *effect);
 uint32_t gc_remove(struct shard *shard, const struct effect *effect)
     __attribute__((warn_unused_result));
 /* Deletes the fields of @key that have expired at @now, unless the key is protected or a merge is in progress.
- * @joined is the flag of the first effect. */
-void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
+ * @joined is the flag of the first effect. False if a job that has paused expiry still sees one of them. */
+bool gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
                uint8_t joined);
 
 /* Iterator over the applied timers of a database. Set .due to the starting point and zero the rest. */

@@ -237,3 +237,26 @@ TEST(expired_reads, a_clock_step_in_flight_hides_no_renewed_key)
     sim->nodes[0].disk.latency_min = sim->nodes[0].disk.latency_max = SIM_MS;
     scenario_end(sim);
 }
+
+/* Both scripts share the lock of the hash. The first restarts with a pause of expiry, and ends if a field is lost. */
+TEST(expired_reads, a_reader_keeps_the_fields_that_another_finds_expired)
+{
+    struct sim *sim = begin_with(SPLIT);
+    struct sim_session *first = scenario_connect(sim, 0);
+    struct sim_session *second = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(first, "HSET {p}h stale 1 kept 1"), ":2\r\n");
+    EXPECT_TEXT(scenario_call(first, "HPEXPIRE {p}h 600 FIELDS 1 stale"), "*1\r\n:1\r\n");
+    EXPECT_TEXT(scenario_call(first, "SET {p}trigger 1 PX 200"), OK_REPLY);
+    sim_session_send(first, "EVAL_RO \"redis.call('exists', unpack(KEYS)) while "
+                            "redis.call('hlen', KEYS[2]) == 2 do end\" 3 c {p}h {p}trigger");
+    RUN_UNTIL(sim, leader_of(sim, PARTICIPANT)->jobs.paused_ms != 0)
+    sim_run_for(sim, 600);
+
+    sim_session_send(second, "EVAL_RO \"return redis.call('get', KEYS[1]) + "
+                             "redis.call('hlen', KEYS[2])\" 2 c {p}h");
+    EXPECT_TEXT(sim_session_receive(second, 300), "");
+    EXPECT_TEXT(sim_session_receive(first, 1), "");
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "SCRIPT KILL"), OK_REPLY);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "HLEN {p}h"), ":1\r\n");
+    scenario_end(sim);
+}
