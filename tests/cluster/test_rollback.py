@@ -3,6 +3,7 @@
 
 import json
 import os
+import shutil
 import unittest
 
 import every_command
@@ -219,6 +220,25 @@ class Finalize(Case):
         self.assertFalse(self.kvctl("upgrade", "finalize")["changed"])
         self.assertEqual("OK", self.cluster.nodes[0].call(*NEW_FEATURE))
         self.expect_no_way_back(self.cluster.nodes[0])
+
+    def test_a_restored_backup_has_the_version_of_its_time_even_before_its_first_start(self):
+        node, = self.start_old(1)
+        node.call("SET", "key", 1)
+        replace(node, TODAY)
+        before, after = (f"{self.cluster.directory}/{name}" for name in ("before", "after"))
+        self.kvctl("backup", "save", before)
+        self.finalize()
+        self.kvctl("backup", "save", after)
+
+        def restore(backup):
+            node.kill()
+            shutil.rmtree(node.data)
+            kvctl("backup", "restore", backup, "--data", node.data, "--name", node.name, "--cluster", f"{node.name}={node.host}:{node.peer_port}")
+            node.bin = self.old
+            return node.start()
+        self.assertEqual(b"1", restore(before).wait_serving().call("GET", "key"))
+        self.assertEqual(2, restore(after).wait_exit())
+        self.assertIn("newer", node.log_tail(1))
 
     def test_the_script_of_the_chart_finalizes_only_the_named_release(self):
         replace(self.start_old(1)[0], TODAY)

@@ -4,8 +4,10 @@
 
 #include "node/server/config/exposure.h"
 #include "raft/guard.h"
+#include "raft/wire.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/format/reserved.h"
 #include "storage/offsets.h"
 
 #define PIECE_SIZE (1u * MIB)
@@ -227,9 +229,25 @@ enum err restore_finish(struct restore *restore, uint64_t revision, bool resumes
     return restore_commit(restore, resumes_ttls, message);
 }
 
+/* An older release checks only the identity, and must not open formats that it cannot read. The key is that of
+ * node/engine/cluster_version.h. */
+static void record_cluster_version(struct restore *restore)
+{
+    static const char key[] = RESERVED_PREFIX "level";
+    const struct keydir_entry *entry = keydir_find(store_keys(restore->store),
+                                                   slice_of(key, sizeof key - 1));
+    int64_t level = 0;
+    if (entry == NULL || !keydir_info(entry).is_inline ||
+        !slice_int64(keydir_info(entry).inline_value, &level))
+        return;
+    restore->identity.has_cluster_version_8 = level >= WIRE_LEVEL_CHUNKS;
+    restore->identity.has_cluster_version_9 = level >= WIRE_LEVEL_FINALIZE;
+}
+
 enum err restore_commit(struct restore *restore, bool resumes_ttls, char *message)
 {
     const struct identity *identity = &restore->identity;
+    record_cluster_version(restore);
     enum err err = restore_members(restore->store, identity->members, identity->member_count);
     /* Otherwise the membership must stay the only entry of its term (node/engine/run/downtime.c). */
     if (err == OK && !resumes_ttls) err = append_restored_key(restore->store);
