@@ -239,4 +239,18 @@ MUTANTS = [
         "false; id++",
         ["test_mixed_exemption an_older_write"],
     ),
+    (
+        "expiry: a reader deletes the fields that another has kept alive",
+        "node/engine/gc.c",
+        "if (shard->jobs.paused_ms == 0) return false;",
+        "if (true) return false;",
+        ["scenarios expired_reads.a_reader_keeps"],
+    ),
+    (
+        "search: vector tables are refilled by their estimate",
+        "node/search/search_vectors.c",
+        "size > vectors->needed_size ? size",
+        "false ? size",
+        ["test_conversion vector_tables_that_exceed"],
+    ),
 ]

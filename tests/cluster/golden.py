@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{chunks,eviction,finalized,intents,json,lease,options,readers,rules,search,shards,streams}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{assumed,chunks,eviction,finalized,intents,json,lease,options,readers,rules,search,shards,streams}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -181,6 +181,22 @@ def write_finalized(path):
     write_twice(path, [("CONFIG", "SET", "data-layout", "compact"), ("SET", "finalized", 9)])
 
 
+def write_assumed(path):
+    """A single node of release 0.4 after its upgrade: an assumed cluster version, a receipt and a floor for tokens."""
+    with Cluster(1, start=False, **OPTIONS) as cluster:
+        node = cluster.nodes[0]
+        node.bin = os.path.join(harness.TOP, "build/release-0.4/bin")
+        node.start().wait_serving().call("SET", "older", 1)
+        node.terminate()
+        node.bin = None
+        node.start().wait_serving()
+        for line in ("FT.CREATE notes SCHEMA text TEXT", "KV.RECEIPT PREPARE 7", "KV.RECEIPT COMMIT 7 3", "SET newer 1",
+                     f"KV.FENCE {2 ** 40}"):
+            node.call(*line.split())
+        node.kill()
+        pack(node.data, path)
+
+
 def write_options(path):
     """The file `options`, with values that CONFIG SET overrides."""
     write_twice(path, [("CONFIG", "SET", "maxclients", 20, "timeout", 100, "slowlog-max-len", 7)],
@@ -276,7 +292,8 @@ def main():
     writers = {"intents.tar.gz": write_intents, "lease.tar.gz": write_lease, "shards.tar.gz": write_shards,
                "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
                "search.tar.gz": write_search, "streams.tar.gz": write_streams, "encrypted.tar.gz": write_encrypted,
-               "readers.tar.gz": write_readers, "finalized.tar.gz": write_finalized, "options.tar.gz": write_options}
+               "readers.tar.gz": write_readers, "finalized.tar.gz": write_finalized, "options.tar.gz": write_options,
+               "assumed.tar.gz": write_assumed}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

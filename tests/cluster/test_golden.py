@@ -184,6 +184,17 @@ class Golden(unittest.TestCase):
             self.assertEqual(9, int(node.status()["active_version"]))
             self.assertEqual(b"compact", node.call("CONFIG", "GET", "data-layout")[1])
 
+    def test_assumed_version_and_receipts_of_release_0_6(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "assumed.tar.gz"), node.data)
+            node.start().wait_serving()
+            self.assertEqual([[0, 3], [1, 3]], [node.call("KV.NEWER", key, 7) for key in ("older", "newer")])
+            self.assertGreater(node.call("KV.LOCK", "lock", 1000, "me"), 2 ** 40)
+            self.assertEqual(8, int(node.status()["active_version"]))
+            self.assertEqual(0, cluster.kvctl("upgrade", "finalize", "--yes").returncode)
+            self.assertEqual(b"compact", node.call("CONFIG", "GET", "data-layout")[1])
+
     def test_recorded_options_of_release_0_6(self):
         """Only max-connections differs from the recorded configuration, so only its override ends."""
         with Cluster(1, start=False, max_connections=500, idle_timeout=200_000, **golden.OPTIONS) as cluster:

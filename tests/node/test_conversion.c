@@ -157,6 +157,24 @@ TEST(conversion, vector_tables_give_way_to_data_and_return_beside_writes)
     fixture_close(&node);
 }
 
+/* The limit leaves room for the estimate of a small table, but not for its first block. */
+TEST(conversion, vector_tables_that_exceed_their_estimate_stay_dropped)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE UINT8 DIM 2048 DISTANCE_METRIC L2");
+    repeat(1, "\"HSET\", i, \"v\", string.rep(\"v\", 2048)");
+    const struct search_index *index = &indexer_next(node.core, NULL)->contents;
+    const uint64_t used_size = memory_index_size(node.core->shard);
+    node.config.max_index_memory = used_size + search_vectors_size(index) - 1;
+    EXPECT_LE(used_size + index->vectors.needed_size, node.config.max_index_memory * 15 / 16);
+    fixture_run(&node, 200);
+    for (uint32_t i = 0; i < 200; i++) {
+        fixture_run(&node, 1);
+        EXPECT_EQ(search_vectors_size(index), 0);
+    }
+    fixture_close(&node);
+}
+
 TEST(conversion, packed_stop_words_keep_their_positions)
 {
     static const uint32_t distances[] = {0, 1, 0, 3, 4, 127, 128, 1900000};
