@@ -246,8 +246,9 @@ class Chart(unittest.TestCase):
         self.wait_members(3)
         self.until("the cluster is recorded", lambda: self.get("configmaps/db-state").get("data"))
         with self.writing():
-            self.upgrade("replicas=3")
+            self.upgrade("upgrade.finalize=0.6")
             self.wait_members(3)
+            self.assertIn("db-finalize", self.shell("kubectl get events --field-selector reason=Completed"))
 
         self.assertEqual("OK", self.call("FLUSHALL"))
         self.shell("\n".join(pages.commands("Running kvctl", "kubernetes")).replace("undo flush", "undo flush --yes"))
