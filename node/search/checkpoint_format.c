@@ -7,7 +7,7 @@
 #include "storage/base/hash.h"
 
 #define VERSION                                                                                    \
-    2u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
+    3u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
 #define CHECKSUM_SIZE 8u
 #define PREFETCH_COUNT 1024u
 
@@ -106,6 +106,7 @@ void checkpoint_encode(struct checkpoint_stream *stream, const struct search_doc
 static bool has_valid_data(const struct schema_field *field, const struct search_value *value,
                            struct slice data, uint64_t *end)
 {
+    if (value->has_expiry) *end += sizeof value->source_hash;
     if (value->offset < *end || value->offset % 8 != 0) return false;
     *end = (uint64_t)value->offset + value->size;
     if (value->has_stop_words) {

@@ -235,6 +235,24 @@ void extract_unchanged_field(struct extract *extract, uint32_t number)
     }
 }
 
+static void set_source_hash(const struct extract *extract, uint64_t hash)
+{
+    struct buf *data = &extract->draft->data;
+    if (!value_of(extract)->has_expiry) {
+        value_of(extract)->source_hash = hash;
+        return;
+    }
+    while (data->size % 8 != 0) buf_u8(data, 0);
+    buf_u64(data, hash);
+}
+
+static bool has_source_hash(const struct search_document *document, uint32_t field, uint64_t hash)
+{
+    const struct search_value *value = &document->values[field];
+    if (!value->has_expiry) return value->source_hash == hash;
+    return value->is_present && get_u64(search_data_of(document, field).data - sizeof hash) == hash;
+}
+
 /* Copies the current field from the previous document if that had the same @count @sources, and returns true. */
 static bool reuse_field(struct extract *extract, const struct slice *sources, uint64_t count)
 {
@@ -243,9 +261,8 @@ static bool reuse_field(struct extract *extract, const struct slice *sources, ui
         hash = hash64_seeded(sources[i].data, sources[i].size, hash);
         document_charge(extract->context, sources[i].size / 2048 + (i % 16 == 15));
     }
-    value_of(extract)->source_hash = hash;
-    if (extract->previous == NULL || extract->previous->values[extract->field].has_expiry ||
-        extract->previous->values[extract->field].source_hash != hash)
+    set_source_hash(extract, hash);
+    if (extract->previous == NULL || !has_source_hash(extract->previous, extract->field, hash))
         return false;
     extract_unchanged_field(extract, extract->field);
     return true;
@@ -261,7 +278,7 @@ void extract_hash_field(struct extract *extract, uint32_t number, struct slice v
     const struct schema_field *field = field_of(extract);
     value_of(extract)->expiry_ms = expiry_ms;
     value_of(extract)->has_expiry = expiry_ms != 0;
-    if (expiry_ms == 0 && reuse_field(extract, &value, 1)) return;
+    if (reuse_field(extract, &value, 1)) return;
     if (field->kind == SCHEMA_VECTOR) {
         float *vector = add_vector(extract);
         if (vector != NULL && !vector_decode(&field->vector, value, vector))

@@ -259,6 +259,7 @@ uint64_t search_document_extra_size(const struct schema *schema,
     uint64_t size = sizeof document->revision;
     for (uint32_t i = 0; i < schema->field_count; i++) {
         const struct search_value *value = &document->values[i];
+        if (value->has_expiry) size += sizeof value->source_hash;
         if (value->has_stop_words)
             size += align_up(sizeof(uint32_t) + search_stop_words_of(document, i).size, 8);
         if (schema->fields[i].kind == SCHEMA_VECTOR)

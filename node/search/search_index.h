@@ -51,7 +51,7 @@ struct search_value {
     uint32_t first, count; /* Its occurrences. */
     /* Its data: each struct stored_vector, the first number, or the text by which it sorts. */
     uint32_t offset : 31;
-    uint32_t has_expiry : 1;
+    uint32_t has_expiry : 1; /* The source hash then precedes its data. */
     uint32_t size : 29;
     uint32_t has_stop_words : 1; /* A u32 size and a packed list (stop_words.h) follow its data. */
     uint32_t is_present : 1;
@@ -192,7 +192,8 @@ static inline struct slice search_stop_words_of(const struct search_document *do
     return slice_of(end + sizeof(uint32_t), get_u32(end));
 }
 
-/* What @document takes beyond its size in release 0.4, at most: its revision, stop words and the headers of vectors. */
+/* What @document takes beyond its size in release 0.4, at most: its revision, stop words, the source hashes of fields
+ * with a TTL, and the headers of vectors. */
 uint64_t search_document_extra_size(const struct schema *schema,
                                     const struct search_document *document);
 

@@ -47,7 +47,7 @@ static void encode(const struct document_context *context, const struct schema *
         const struct slice key = slice_text(documents[i][0]);
         extract_begin(&extract, 0);
         for (uint32_t field = 0; field < 3; field++)
-            extract_hash_field(&extract, field, slice_text(documents[i][1 + field]), 0);
+            extract_hash_field(&extract, field, slice_text(documents[i][1 + field]), i % 2);
         search_index_put(context, &index, search_index_entry(&index, key), draft, false);
         checkpoint_encode(&stream, search_index_find(&index, key), out);
     }

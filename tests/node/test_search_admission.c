@@ -218,6 +218,21 @@ TEST(search_admission, an_unchanged_field_is_not_indexed_again)
     fixture_close(&node);
 }
 
+TEST(search_admission, an_unchanged_hash_field_with_a_ttl_is_not_indexed_again)
+{
+    fixture_open_sized(&node, MIB);
+    node.config.slice_units = 100;
+    ask("FT.CREATE i SCHEMA g TAG t TEXT n NUMERIC");
+    const uint64_t whole = indexing_time(
+        "EVAL \"redis.call('HSET', 'k', 'g', 'odd', 't', ('it works well '):rep(9000))\" 0");
+    EXPECT_LT(indexing_time("HEXPIRE k 1000 FIELDS 1 t"), whole / 5);
+    EXPECT_LT(indexing_time("HINCRBY k n 2"), whole / 5);
+    EXPECT_TEXT(find("\"it works well\" @n==2"), "1 k");
+    ask("HSETEX k KEEPTTL FIELDS 1 t changed");
+    EXPECT_TEXT(find("changed -works"), "1 k");
+    fixture_close(&node);
+}
+
 TEST(search_admission, the_filter_of_an_index_follows_its_keys)
 {
     fixture_open_sized(&node, MIB);
