@@ -185,6 +185,19 @@ class Checks(unittest.TestCase):
 
 
 class Live(Checks):
+    def test_a_node_that_restarts_without_a_quorum_denies_neither_keys_nor_backups(self):
+        with Cluster() as cluster, Tab(browser) as tab:
+            cluster.leader().call("SET", "key", 1)
+            for node in cluster.nodes:
+                node.kill()
+            own = cluster.nodes[0].start()
+            harness.wait_until("it serves the page", lambda: own.http("/overview")[0] == 200)
+            tab.open(address(own))
+            for selector in "[data-total=keys]", "#backup":
+                tab.wait_text(selector, "unknown")
+            cluster.nodes[1].start()
+            tab.wait_text("[data-total=keys]", "1")
+
     def test_it_follows_when_the_leader_is_killed_and_when_its_own_node_is(self):
         with Cluster() as cluster, Load(cluster.nodes), Tab(browser) as tab:
             own = cluster.followers()[0]

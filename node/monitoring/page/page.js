@@ -57,7 +57,9 @@ function showOverview() {
   for (const id of ["totals", "membership", "past", "workload", "hint"]) byId(id).hidden = false;
   setText(byId("cluster"), cluster);
   for (const cell of document.querySelectorAll("[data-total]")) {
-    setText(cell, (cell.dataset.total === "p99_us" ? micros : count)(total[cell.dataset.total]));
+    const name = cell.dataset.total;
+    const isUnknown = name === "keys" && overview.current === false; // A restarted node has not applied its log.
+    setText(cell, isUnknown ? "unknown" : (name === "p99_us" ? micros : count)(total[name]));
   }
   const noBackup = overview.current === false ? "unknown" : "none";
   setText(byId("backup"), isKnown(overview.backup_age_ms) ? `${duration(overview.backup_age_ms)} ago` : noBackup);
