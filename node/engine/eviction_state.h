@@ -20,6 +20,7 @@ struct eviction_limit {
     uint64_t pending[2];
     /* Bytes that writes may add although the limit is exceeded: half of what the last slice freed. */
     int64_t credit;
+    uint64_t evicted_ms; /* The log time of the last slice that freed something. */
 };
 
 /* The limits that follow those of the stored databases. */

@@ -111,7 +111,7 @@ bool string_form_admits_chunks(struct eval *eval, const struct string_form_plain
     cost.size = minus(cost.size, plain_size);
     const bool inflates = cost.size > plain_size / INFLATION_SHARE;
     return conversion_admit(shard, eval->database,
-                            inflates ? CONVERSION_INFLATING : CONVERSION_HEADROOM, cost);
+                            inflates ? CONVERSION_INFLATING : CONVERSION_SLIGHT, cost);
 }
 
 /* ---- from chunks to plain -------------------------------------------------------------------- */

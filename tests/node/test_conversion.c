@@ -65,6 +65,27 @@ TEST(conversion, a_full_cache_builds_new_strings_in_chunks_unless_it_is_compact)
     fixture_close(&node);
 }
 
+TEST(conversion, a_dense_string_is_converted_near_a_budget_only_while_that_evicts_anyway)
+{
+    fixture_open_sized(&node, MIB);
+    node.config.compress_above_size = 0;
+    repeat(3, "\"SET\", i, " TEXT);
+    repeat(50, "\"SETEX\", -i, 1000, " TEXT);
+    fill_budget_to(95);
+    ask("KV.BUDGET 0 POLICY volatile-lru");
+    ask("SETBIT 1 0 1");
+    EXPECT_FALSE(is_chunked("1"));
+
+    repeat(10, "\"SETEX\", 100 + i, 1000, " TEXT);
+    EXPECT_LT(0, node.core->shard->eviction.evicted_count);
+    ask("SETBIT 2 0 1");
+    EXPECT_TRUE(is_chunked("2"));
+    fixture_run(&node, 11000);
+    ask("SETBIT 3 0 1");
+    EXPECT_FALSE(is_chunked("3"));
+    fixture_close(&node);
+}
+
 TEST(conversion, chunks_beyond_the_allowance_become_plain_at_a_write_or_copy)
 {
     fixture_open_sized(&node, MIB);

@@ -334,6 +334,7 @@ static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
         if (count == 0) classify_databases(shard);
         databases = databases_of(at) & eviction->evictable;
     }
+    if (freed > 0) limit->evicted_ms = shard->now.log_ms;
     /* A large excess, as after a budget was lowered, slows writes down but does not stop them. */
     if (freed < excess || (at == EVICTION_INDEX && shard_keys_full(shard))) {
         if (freed > 0)

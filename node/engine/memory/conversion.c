@@ -9,6 +9,7 @@
 
 #define HEADROOM_SHARE 8u /* Eviction for the index begins at half of that. */
 #define ALLOWANCE_SHARE 128u
+#define RECENT_EVICTION_MS 10000u
 #define DISK_SPARE_SEGMENTS 4u
 /* Files hold as much garbage as data, and the members' reports are up to a second old. */
 #define DISK_FACTOR 8u
@@ -53,6 +54,16 @@ static uint64_t disk_size(struct conversion_cost cost)
     return cost.size + cost.memory;
 }
 
+/* A full cache never has headroom, and would rewrite a whole string at each change. */
+static bool fits_budget(const struct shard *shard, uint32_t at, enum conversion_rule rule,
+                        struct limit limit)
+{
+    if (rule != CONVERSION_SLIGHT) return fits(rule, limit);
+    const uint64_t evicted_ms = shard->eviction.limits[at].evicted_ms;
+    return (evicted_ms != 0 && shard->now.log_ms < evicted_ms + RECENT_EVICTION_MS) ||
+           fits(CONVERSION_HEADROOM, limit);
+}
+
 bool conversion_fits(const struct shard *shard, uint32_t database, enum conversion_rule rule,
                      struct conversion_cost cost)
 {
@@ -85,8 +96,9 @@ bool conversion_fits(const struct shard *shard, uint32_t database, enum conversi
                                 .pending = pending.memory,
                                 .cost = cost.memory,
                                 .slot_count = node_part};
-    const enum conversion_rule node_rule = rule == CONVERSION_INFLATING ? CONVERSION_HEADROOM
-                                                                        : rule;
+    const enum conversion_rule node_rule = rule == CONVERSION_SLIGHT || rule == CONVERSION_INFLATING
+                                               ? CONVERSION_HEADROOM
+                                               : rule;
     /* Garbage may yet grow to the size of the data. */
     const struct limit disk = {
         .max = conversions->disk_free_size,
@@ -95,7 +107,8 @@ bool conversion_fits(const struct shard *shard, uint32_t database, enum conversi
         .pending = disk_size(pending),
         .cost = disk_size(cost),
         .slot_count = node_rule == CONVERSION_HEADROOM ? node_part / DISK_FACTOR : node_part};
-    return fits(rule, budget) && fits(rule, maxmemory) && fits(node_rule, index) &&
+    return fits_budget(shard, database, rule, budget) &&
+           fits_budget(shard, EVICTION_CLUSTER, rule, maxmemory) && fits(node_rule, index) &&
            fits(node_rule, disk);
 }
 

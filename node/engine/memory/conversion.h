@@ -16,6 +16,7 @@ struct shard;
 
 enum conversion_rule {
     CONVERSION_HEADROOM, /* An eighth of each limit stays free. */
+    CONVERSION_SLIGHT,   /* The same, except for a budget that is evicting anyway. */
     CONVERSION_INFLATING, /* Compression is lost: the allowance for budgets, and headroom for the rest. */
     CONVERSION_ALLOWANCE, /* Subkeys take at most 1/128 of the free space under each limit. */
     CONVERSION_KEEP,      /* Twice that, so that a value does not change back and forth. */
