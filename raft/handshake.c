@@ -350,6 +350,7 @@ static void accept_process(const struct wire_frame *frame, struct introduction *
         peer->has_pinged = false;
     }
     peer->is_known = true;
+    peer->is_pending = false;
     handshake_flags(peer, frame->flags);
 }
 

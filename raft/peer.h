@@ -115,6 +115,7 @@ struct peer {
     bool is_dialed;    /* The outgoing connection is up, but perhaps not welcomed yet. */
     bool is_detour;    /* It goes to another address than the listed one. */
     bool is_unlisted;  /* Its process has never answered at the listed address. Persistent. */
+    bool is_pending;   /* That process is recorded, but not admitted yet. Persistent. */
     bool may_displace; /* An outdated process that sends a WELCOME now gets an offer. */
     bool has_pinged;   /* It has sent a PING since its last HELLO, so is_outdated is current. */
     bool is_outdated;  /* It reports that it was refused, and does not vote. */

@@ -17,6 +17,7 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
+#include "node/commands/server/cmd_member_parked.h"
 #include "node/replication/membership/member_successor.h"
 #include "storage/base/input.h"
 
@@ -78,13 +79,33 @@ static bool read_members(const struct kv_reply *reply, struct members *members)
     return true;
 }
 
-/* Fetches the leader's member list, including expected members. */
-static enum kv_err fetch_members(struct ctl *ctl, int64_t timeout_ms, struct members *members)
+/* While a moved member is held, a node without a leader replies with its own list. */
+static enum kv_err fetch_any_members(struct ctl *ctl, int64_t timeout_ms, struct members *members)
 {
     const struct kv_reply *reply = NULL;
     kv_next_timeout(ctl->kv, timeout_ms);
     const enum kv_err err = ctl_query(ctl->kv, "KV.MEMBER", "LIST", &reply);
     return err == KV_OK && !read_members(reply, members) ? KV_ERR_FAILED : err;
+}
+
+static bool is_stale(const struct members *members)
+{
+    for (size_t i = 0; i < members->count; i++) {
+        if (streq(members->list[i].note, CMD_MEMBER_PARKED_NOTE)) return true;
+    }
+    return false;
+}
+
+/* Fetches the leader's member list, including expected members. */
+static enum kv_err fetch_members(struct ctl *ctl, int64_t timeout_ms, struct members *members)
+{
+    const int64_t start_ms = ctl_now_ms();
+    do {
+        const enum kv_err err = fetch_any_members(ctl, timeout_ms, members);
+        if (err != KV_OK || !is_stale(members)) return err;
+        (void)poll(NULL, 0, POLL_MS);
+    } while (ctl_now_ms() - start_ms < timeout_ms);
+    return KV_ERR_TIMEOUT;
 }
 
 /* Fetches the connected node's local member list, which may be stale. */
@@ -625,7 +646,9 @@ static enum ctl_exit perform(struct ctl *ctl, const struct ctl_args *args, struc
                          (!adds_node || args->options[CTL_WAIT].data != NULL);
     /* Waiting for a node that the operator has to start has no default timeout. */
     change->until_ms = adds_node && !ctl->has_timeout ? INT64_MAX : ctl_now_ms() + wait_ms;
-    const enum kv_err err = fetch_members(ctl, ctl->timeout_ms, &members);
+    const enum kv_err err = streq(change->verb, "ADDRESS")
+                                ? fetch_any_members(ctl, ctl->timeout_ms, &members)
+                                : fetch_members(ctl, ctl->timeout_ms, &members);
     if (err != KV_OK) return fail(ctl, err);
     const struct member *before = find_name(&members, change->name);
     if (before != NULL) {

@@ -83,8 +83,7 @@ const char finding_advice_disk_full[] =
     "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
 const char finding_advice_held[] =
     "A member is not admitted at an unlisted address. Start any members that are down. If it has "
-    "moved, run `kvctl member address` or, without a quorum, restart the nodes with a --cluster "
-    "that lists the current addresses.";
+    "moved, run `kvctl member address`.";
 const char finding_advice_lost[] =
     "Overwrite or delete the keys that cannot be read, or restore a backup "
     "(docs/operating/backup.md). Check the disk (`dmesg`, `smartctl`).";

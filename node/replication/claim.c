@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/replication/bootstrap/identity.h"
 #include "node/replication/bootstrap/listed.h"
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
@@ -13,6 +14,7 @@
 #define ANSWER_MS 2000u  /* After that, a connection without a PONG may be half-open. */
 #define ABSENT_MS 2000u  /* Longer than the host's pause between two dials. */
 #define SILENT_MS 10000u /* Applies instead while the member's own connection is still open. */
+#define RENEW_MS 500u    /* Well below ABSENT_MS. */
 #define PROBE_MS 3000u
 #define LOOK_MS_MAX 1000u /* A longer gap means that this node was paused, and did not dial. */
 #define SETTLE_MS 1000u   /* The other members may notice the absence that much later. */
@@ -81,14 +83,18 @@ static bool announces_listed(const struct peer *peer, const struct peer_identity
     return strcmp(identity->peer_address, peer->listed_address) == 0;
 }
 
+static bool is_recorded(const struct peer *peer, const struct peer_identity *claimant)
+{
+    return claimant->incarnation == peer->identity.incarnation &&
+           claimant->start_id == peer->identity.start_id;
+}
+
 static bool is_incumbent(const struct peer *peer, const struct peer_identity *claimant)
 {
-    const struct peer_identity *known = &peer->identity;
-    if (peer->offer_made.term != 0) return false;
-    if (peer->is_known) return peer_process(claimant) == peer_process(known);
+    if (peer->offer_made.term != 0 || peer->is_pending) return false;
+    if (peer->is_known) return peer_process(claimant) == peer_process(&peer->identity);
     /* The file `peers` has no addresses. */
-    return claimant->incarnation == known->incarnation && claimant->start_id == known->start_id &&
-           (peer->is_unlisted || announces_listed(peer, claimant));
+    return is_recorded(peer, claimant) && (peer->is_unlisted || announces_listed(peer, claimant));
 }
 
 /* A copy with a wildcard listener announces the listed address too, so only a dial shows who is there. */
@@ -132,10 +138,70 @@ static void advance(const struct core *core, struct claim_hold *hold, const stru
     if (passed_ms > LOOK_MS_MAX) passed_ms = 0;
     const bool is_present = peer->is_connected || peer->received_count != hold->received_count;
     hold->is_held = true;
+    hold->node_id = peer->identity.node_id;
     hold->look_ms = core->now_ms;
     hold->held_ms += passed_ms;
     hold->absent_ms = is_present ? 0 : hold->absent_ms + passed_ms;
     hold->received_count = peer->received_count;
+}
+
+bool claim_is_unopposed(const struct core *core, const struct peer *peer)
+{
+    LIST_EACH(const struct core_link, link, &core->peering->links, all) {
+        const struct claim_hold *hold = &link->hold;
+        if (hold->is_held && !hold->was_refused && hold->node_id == peer->identity.node_id)
+            return !peer->is_connected;
+    }
+    return false;
+}
+
+/* A member welcomes a process that it holds, but does not dial it. */
+static bool is_self_held(const struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        if (peer->is_connected && !peering_linked(core, peer->identity.node_id)) return true;
+    }
+    return false;
+}
+
+static bool is_undecided(const struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        if (claim_is_unopposed(core, &core->peers->list[i])) return true;
+    }
+    return is_self_held(core);
+}
+
+/* An original and its copy reuse the same start if no peer had accepted it. Recording that would exclude neither. */
+static void replace_reused_start(struct core *core)
+{
+    struct peering *peering = core->peering;
+    if (!core->identity->is_reused) return;
+    if (core->peers->self_refused || peering->link_count > 0 || !is_self_held(core)) {
+        peering->held_ms = 0;
+    } else if (peering->held_ms == 0) {
+        peering->held_ms = core->now_ms;
+    } else if (core->now_ms - peering->held_ms >= RENEW_MS) {
+        const struct identity before = *core->identity;
+        if (peering_reincarnate(core) == OK) return;
+        *core->identity = before;
+        peering_reconnect(core); /* The peers start their wait again. */
+    }
+}
+
+void claim_tick(struct core *core)
+{
+    uint64_t *since_ms = &core->peering->undecided_ms;
+    if (*since_ms == 0) *since_ms = core->now_ms;
+    if (!is_undecided(core)) *since_ms = 0;
+    replace_reused_start(core);
+}
+
+bool claim_is_stalled(const struct core *core)
+{
+    const uint64_t since_ms = core->peering->undecided_ms;
+    return since_ms != 0 && core->now_ms - since_ms >= ABSENT_MS;
 }
 
 bool claim_is_held(const struct core *core, const struct peer *peer)
@@ -157,8 +223,7 @@ void claim_explain(const struct core *core, const struct peer *peer, char cause[
                    claims->held_why);
     (void)snprintf(
         remedy, CLAIM_TEXT_SIZE,
-        "%sIf it has moved, run `kvctl member address %s %.160s`. Without a quorum, restart the "
-        "nodes with a --cluster that lists the current addresses. If it is a copy, stop it.",
+        "%sIf it has moved, run `kvctl member address %s %.160s`. If it is a copy, stop it.",
         is_name ? "If its name has a new IP address, wait for DNS. " : "", peer->identity.name,
         is_known ? claims->held_address : "PEER-ADDRESS");
 }
@@ -187,18 +252,49 @@ const struct peer_identity *claim_shown(const struct core *core, const struct pe
     return is_running && !peer->is_connected ? &claims->original : &peer->identity;
 }
 
+static void preview_frames(struct core *core, struct core_link *link)
+{
+    struct claim_hold *hold = &link->hold;
+    const struct buf *in = &link->link.in;
+    struct wire_frame frame;
+    uint64_t size = 0;
+    while (wire_decode(slice_of(in->data + hold->previewed_size, in->size - hold->previewed_size),
+                       &frame, &size) == OK) {
+        /* An older release cannot report who has welcomed it. */
+        if (frame.flags >> WIRE_LEVEL_SHIFT < WIRE_LEVEL_FINALIZE) hold->welcomed_by = UINT32_MAX;
+        ping_preview(core, &frame, hold);
+        hold->previewed_size += size;
+    }
+}
+
+/* From now on, the claimant's predecessor is outdated. The peer stays unknown, so its new address is not dialed. */
+static enum err record_move(struct core *core, struct peer *peer,
+                            const struct peer_identity *claimant)
+{
+    const uint64_t before = peering_known(core);
+    CHECK(!peer->is_connected);
+    peer->identity = *claimant;
+    peer->is_known = false;
+    peer->is_unlisted = peer->is_pending = true;
+    return peering_remember(core, before);
+}
+
 /* Returns true if the claimant is the member at a new address. Otherwise updates the objection of the hold. */
-static bool confirm_move(struct core *core, struct core_link *link, const struct peer *peer,
+static bool confirm_move(struct core *core, struct core_link *link, struct peer *peer,
                          const struct peer_identity *claimant, uint64_t wait_ms)
 {
     struct claim_hold *hold = &link->hold;
     /* A paused process still accepts connections. */
     const bool is_absent = !peer->is_dialed && hold->absent_ms >= wait_ms;
-    if (!is_absent || ping_reports_outdated(buf_slice(&link->link.in))) {
+    if (hold->absent_ms >= ABSENT_MS) preview_frames(core, link);
+    if (!is_absent || hold->was_refused) {
         hold->objection = is_absent ? "it has been refused before" : NULL;
         hold->poll = (struct claim_poll){0};
         return false;
     }
+
+    /* This node admitted that start before its own restart, perhaps under an older release. */
+    if (!peer->is_known && !peer->is_pending && is_recorded(peer, claimant)) return true;
 
     const char *own = objection_to_move(core, peer, claimant);
     if (own != NULL) {
@@ -208,7 +304,9 @@ static bool confirm_move(struct core *core, struct core_link *link, const struct
                                   &hold->objection)) {
         return false;
     }
-    if (hold->objection == NULL) return true;
+    if (hold->objection == NULL)
+        return record_move(core, peer, claimant) == OK &&
+               claim_poll_is_recorded(core, &hold->poll, peer);
     if (hold->absent_ms >= wait_ms + SETTLE_MS) report_held(core, peer, claimant, hold->objection);
     return false;
 }

@@ -2,7 +2,7 @@
  *
  * A copy's HELLO looks like that of a restart, so the HELLO of an unknown process is only a claim. The member is the
  * process that answers when this node dials it. Until a claim is decided, its connection is held: no frame is
- * processed, and nothing is recorded about the sender.
+ * processed, except for the reports of ping_preview().
  *
  *   admitted   The claimant answers this node's own HELLO. Or it has moved: the member stays unreachable, no
  *              peer has rejected the claimant, and the other voters agree (claim_poll.h). Such a process is
@@ -48,6 +48,10 @@ struct claims {
 struct claim_hold {
     bool is_held;
     bool has_pinged;
+    bool was_refused;     /* The claimant reports that it is outdated. */
+    uint32_t welcomed_by; /* The slots of the members of older releases that have welcomed it. */
+    uint64_t node_id;
+    uint64_t previewed_size; /* Of the link's input. */
     uint64_t look_ms;        /* The time of the last check. */
     uint64_t held_ms;        /* How long it has been held while this node was running. */
     uint64_t absent_ms;      /* How long of that the member has been continuously unreachable. */
@@ -62,12 +66,14 @@ enum claim_verdict {
     CLAIM_CLOSE,   /* Send the link's output, and close it. */
 };
 
-/* Judges the first frame of @link. For CLAIM_CLOSE, sets @claimed to the member and @message (256 bytes) to the
- * reason. */
+/* Judges the first frame of @link. Unless it may proceed, sets @claimed to the member. For CLAIM_CLOSE, sets @message
+ * (256 bytes) to the reason. */
 enum claim_verdict claim_judge(struct core *core, struct core_link *link, uint64_t *claimed,
                                char *message);
 /* Call when @peer has welcomed this node. */
 void claim_welcomed(struct core *core, const struct peer *peer);
+/* Call periodically. */
+void claim_tick(struct core *core);
 /* Call for each PONG. */
 void claim_answered(struct core *core, const struct peer *peer, uint64_t number);
 /* True if the process that is known as @peer must give way to one at the listed address. */
@@ -75,6 +81,10 @@ bool claim_may_displace(const struct core *core, const struct peer *peer);
 /* True while no address of @peer may be dialed but the listed one. */
 bool claim_is_probing(const struct core *core, const struct peer *peer);
 
+/* True if a process claims to be @peer, which is not connected. */
+bool claim_is_unopposed(const struct core *core, const struct peer *peer);
+/* True if that has applied to a peer, or this node has been held, for longer than after a restart. */
+bool claim_is_stalled(const struct core *core);
 /* True if @peer seems to have moved, and is not admitted because it may be a copy. */
 bool claim_is_held(const struct core *core, const struct peer *peer);
 /* Describes the cause and the remedy, if claim_is_held(). */

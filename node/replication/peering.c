@@ -57,6 +57,7 @@ uint64_t peering_known(const struct core *core)
         const struct peer_identity *identity = &core->peers->list[i].identity;
         known = known * 31 + identity->directory_id + 7 * identity->incarnation;
         known = known * 31 + identity->start_id + core->peers->list[i].is_unlisted;
+        known = known * 31 + core->peers->list[i].is_pending;
     }
     return known;
 }

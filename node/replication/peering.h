@@ -47,6 +47,11 @@ struct peering {
     bool is_rejoining;                         /* The quarantine must not end yet, see rejoin.h. */
     char listed_address[ADDRESS_SIZE_MAX + 1]; /* Where the other members dial this one. */
     uint64_t overridden;                       /* As in struct peer, for this node. */
+    uint64_t
+        anticipated_ms; /* When the addresses of addresses_anticipate() expire; 0: there are none. */
+    uint64_t announce_ms;  /* The earliest time of the next ping_announce_move(). */
+    uint64_t undecided_ms; /* Since when any claim has been undecided; 0: none is. */
+    uint64_t held_ms;      /* Since when the peers have held this node; 0: they do not. */
 };
 
 /* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */

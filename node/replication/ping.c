@@ -3,12 +3,16 @@
 #include "node/engine/shard.h"
 #include "node/replication/claim.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/replication/membership/addresses.h"
 #include "node/server/util/context.h"
 
 #define BODY_SIZE 12u
+#define REPORT_SIZE 20u
 #define POLL_SIZE 28u
 #define FLAG 1u
 #define FLAG_OUTDATED 2u
+#define FLAG_MOVED 16u
+#define FLAG_WELCOMED 32u
 #define OPINION_SHIFT 2u
 #define OPINION_MASK 3u
 #define OVERDUE_MS 3000u
@@ -56,27 +60,72 @@ bool ping_poll(struct core *core, struct peer *peer, uint64_t number, uint64_t n
 
 static uint32_t opinion_flags(const struct core *core, struct slice ping)
 {
-    if (ping.size < POLL_SIZE) return 0;
+    if (ping.size < POLL_SIZE || (get_u32(ping.data + 8) & FLAG_MOVED) != 0) return 0;
     const uint8_t *poll = ping.data + BODY_SIZE;
     return (uint32_t)claim_poll_opinion(core, get_u64(poll), get_u64(poll + 8)) << OPINION_SHIFT;
 }
 
-static bool is_from_outdated(const struct wire_frame *frame)
+static void report(struct core *core, struct peer *to, uint32_t flag, uint64_t node_id,
+                   struct slice text)
 {
-    return frame->type == WIRE_PING && frame->body.size >= BODY_SIZE &&
-           (get_u64(frame->body.data) & WALL_CLOCK_REQUEST) == 0 &&
-           (get_u32(frame->body.data + 8) & FLAG_OUTDATED) != 0;
+    if (!to->is_connected || to->level < WIRE_LEVEL_FINALIZE ||
+        core->peers->self_level < WIRE_LEVEL_FINALIZE)
+        return;
+    struct buf body = {0};
+    put_body(core, buf_extend(&body, BODY_SIZE), 0, flag);
+    buf_u64(&body, node_id);
+    buf_append(&body, text.data, text.size);
+    (void)peer_send(core->peers, to, WIRE_PING,
+                    buf_slice(&body)); /* A loss only prolongs a hold. */
+    buf_close(&body);
 }
 
-bool ping_reports_outdated(struct slice frames)
+static void report_welcome(struct core *core, struct peer *to, const struct peer *by)
 {
-    struct wire_frame frame;
-    uint64_t size = 0;
-    while (wire_decode(frames, &frame, &size) == OK) {
-        if (is_from_outdated(&frame)) return true;
-        frames = slice_of(frames.data + size, frames.size - size);
+    if (by->is_connected && by->level < WIRE_LEVEL_FINALIZE)
+        report(core, to, FLAG_WELCOMED, by->identity.node_id, slice_text(""));
+}
+
+void ping_introduce(struct core *core, struct peer *peer)
+{
+    if (core->peers->self_refused) (void)ping_send(core, peer, 0); /* Reports just that. */
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        report_welcome(core, peer, &core->peers->list[i]);
+        report_welcome(core, &core->peers->list[i], peer);
     }
-    return false;
+}
+
+void ping_announce_move(struct core *core, uint64_t node_id, struct slice address)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++)
+        report(core, &core->peers->list[i], FLAG_MOVED, node_id, address);
+}
+
+/* Returns the member that @ping reports on with @flag, or NULL. */
+static const struct peer *subject_of(struct core *core, struct slice ping, uint32_t flag)
+{
+    if (ping.size < REPORT_SIZE || (get_u32(ping.data + 8) & flag) == 0) return NULL;
+    return peers_find(core->peers, get_u64(ping.data + BODY_SIZE));
+}
+
+static void receive_move(struct core *core, struct slice ping)
+{
+    const struct peer *moved = subject_of(core, ping, FLAG_MOVED);
+    if (moved == NULL || core->shard->id != 0) return;
+    addresses_anticipate(core, moved->identity.node_id,
+                         slice_of(ping.data + REPORT_SIZE, ping.size - REPORT_SIZE));
+}
+
+void ping_preview(struct core *core, const struct wire_frame *frame, struct claim_hold *hold)
+{
+    const struct slice ping = frame->body;
+    if (frame->type != WIRE_PING || ping.size < BODY_SIZE ||
+        (get_u64(ping.data) & WALL_CLOCK_REQUEST) != 0)
+        return;
+    const struct peer *older = subject_of(core, ping, FLAG_WELCOMED);
+    if (older != NULL) hold->welcomed_by |= 1u << (older - core->peers->list);
+    hold->was_refused |= (get_u32(ping.data + 8) & FLAG_OUTDATED) != 0;
+    if (!hold->was_refused) receive_move(core, ping);
 }
 
 static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *row)
@@ -188,7 +237,8 @@ enum err ping_receive(struct core *core, const struct wire_frame *frame)
     const bool flag = (flags & FLAG) != 0;
     if (frame->type == WIRE_PING) {
         peer->has_pinged = true;
-        peer->is_outdated = is_from_outdated(frame);
+        peer->is_outdated = (flags & FLAG_OUTDATED) != 0;
+        receive_move(core, frame->body);
         const bool is_done = flag && forwards_nothing_to(core, frame->from);
         (void)send(core, peer, WIRE_PONG, number,
                    (is_done ? FLAG : 0) | opinion_flags(core, frame->body));

@@ -6,6 +6,8 @@
  * Flag 2 of both: the sender was refused as an outdated copy, and does not vote.
  * A PING of a poll (claim_poll.h) continues with 12 u64 node id, 20 u64 process. Bits 2 and 3 of its PONG's flags are
  * an enum claim_opinion.
+ * A PING with flag 16 continues with 12 u64 node id, 20 address: an operator has given this address for that member.
+ * A PING with flag 32 continues with 12 u64 node id: that member runs release 0.5 or older, and welcomed the sender.
  * A number with its top bit set belongs to node/engine/wall_clock.h.
  *
  * These frames use the same queues and event loop as all others, so the round trip equals that of Raft messages. */
@@ -22,6 +24,7 @@
 #define PING_MS 1000u
 #define PING_MARKS 64u
 
+struct claim_hold;
 struct core;
 struct peer;
 struct wire_frame;
@@ -75,7 +78,11 @@ bool ping_send(struct core *core, struct peer *peer, uint64_t number);
 /* Likewise, and asks whether @process may be admitted as @node_id. claim_poll_answered() gets the PONG. */
 bool ping_poll(struct core *core, struct peer *peer, uint64_t number, uint64_t node_id,
                uint64_t process);
-/* True if a PING among the encoded @frames reports that its sender is outdated. */
-bool ping_reports_outdated(struct slice frames);
+/* Call when @peer has welcomed this node. Sends what the members need to judge this node's claim. */
+void ping_introduce(struct core *core, struct peer *peer);
+/* Makes the connected members call addresses_anticipate(). */
+void ping_announce_move(struct core *core, uint64_t node_id, struct slice address);
+/* Applies the reports in a @frame of a connection that is held (claim.h). Sends no reply. */
+void ping_preview(struct core *core, const struct wire_frame *frame, struct claim_hold *hold);
 
 #endif

@@ -3,6 +3,7 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/server/cmd_acl.h"
+#include "node/commands/server/cmd_member_parked.h"
 #include "node/engine/databases.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/server/core_inner.h"
@@ -28,6 +29,9 @@ COLD enum core_result core_park(struct core *core, struct session *session, cons
         session->parked_ms = core->now_ms;
         core->stats.parked_total++;
     }
+    if (call->command->routing == ROUTING_MEMBERSHIP &&
+        cmd_member_parked_run(core, session, call->args, call->count))
+        return CORE_DONE;
     /* The pop's timeout runs from now on, and nothing is popped if its client leaves meanwhile. */
     if (!session_is_forwarding(session) && call_is_blocking_pop(call))
         blocking_begin(core, session)->has_waited = true;

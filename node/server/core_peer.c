@@ -153,7 +153,8 @@ static void close_displaced_link(struct core *core, const struct peer *peer)
 {
     LIST_EACH(struct core_link, link, &core->peering->links, all) {
         if (link->link.from != peer->identity.node_id) continue;
-        if (peer->offer_made.term != 0 || link->process != peer_process(&peer->identity))
+        if (peer->offer_made.term != 0 || peer->is_pending ||
+            link->process != peer_process(&peer->identity))
             close_link(core, link);
         return;
     }
@@ -185,7 +186,7 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
     if (peer->is_connected && !was_connected) {
         core->peering->dial_logged[peer - core->peers->list].text = 0;
         plaintext_guard_announce(core, peer);
-        if (core->peers->self_refused) (void)ping_send(core, peer, 0); /* Reports just that. */
+        ping_introduce(core, peer);
         pubsub_peer_up(core, peer);
         logger_write(core, CONFIG_INFO, "peer_connected", "connected to %s%s", peer->identity.name,
                      peer->certified != NULL ? " over TLS" : "");
@@ -441,6 +442,7 @@ static COLD bool may_shake_hands(struct core *core, struct core_link *link)
     link->hold.is_held = verdict == CLAIM_HOLD;
     if (verdict == CLAIM_PROCEED) return true;
     send_answer(core, link);
+    close_displaced_link(core, peers_find(core->peers, claimed));
     if (verdict == CLAIM_HOLD) return false;
     core->stats.links_refused++;
     say_closed(core, 0, claimed, message);
@@ -517,7 +519,9 @@ void core_tick_links(struct core *core)
 {
     pubsub_tick(core);
     resume_held_links(core);
+    claim_tick(core);
     rejoin_tick(core);
+    if (addresses_expire(core)) follow_list(core);
     for (struct list *at = core->peering->links.next, *next; at != &core->peering->links;
          at = next) {
         next = at->next;

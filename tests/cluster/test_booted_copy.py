@@ -48,12 +48,21 @@ class Case(unittest.TestCase):
 
         for node in views:
             text = wait_until("doctor explains the hold", lambda: explains(node), 30, 0.3)
-            for part in why, f"kvctl member address {moved.name} {moved.host}:{moved.peer_port}", "--cluster":
+            for part in why, f"kvctl member address {moved.name} {moved.host}:{moved.peer_port}":
                 self.assertIn(part, text)
                 self.assertIn(part, views[0].log())
 
+    def move(self, node):
+        node.kill()
+        node.peer_port = harness.free_port()
+        wait_until("it has started", node.start().status, 30)
+        return node
 
-class Copies(Case):
+    def set_address(self, node, via):
+        done = self.cluster.kvctl("--timeout", "20000", "member", "address", node.name, f"{node.host}:{node.peer_port}",
+                                  nodes=[via], timeout=60)
+        self.assertEqual(0, done.returncode, done.stderr)
+
     def copy(self, node):
         copy = Node(node.name, os.path.join(node.directory, "copy"), node.options)
         self.addCleanup(copy.kill)
@@ -62,6 +71,8 @@ class Copies(Case):
         node.resume()
         return copy
 
+
+class Copies(Case):
     def expect_unharmed(self):
         self.cluster.leader().kill()
         write(self.cluster.alive()[0], "last")
@@ -153,6 +164,22 @@ class Copies(Case):
         wait_log(refused, "the quarantine is over")
         self.assertNotIn("neither votes", last.log())
 
+    def test_a_refused_node_admits_no_copy(self):
+        # A learner's copy needs no confirmation, so only the refusal stands in its way.
+        first, refused, last = self.start(Cluster(**SMALL))
+        learner = self.cluster.joiner("learner").start()
+        self.cluster.member("ADD", learner.name, f"{learner.host}:{learner.peer_port}", "LEARNER")
+        self.expect(learner, b"old")
+        self.cluster.wait_connected()
+        self.cluster.wait_converged()
+        learner.kill()
+        self.displace(refused, first, last)
+        wait_log(refused.start(), "neither votes")
+
+        self.copy(learner).start()
+        wait_log(refused, "this node is refused itself")
+        self.assertNotIn("if that is a copy", refused.log())
+
     def test_a_copy_does_not_complete_a_quorum(self):
         first, original, last = self.start(ShardedCluster(3, split=[0], **SMALL))
         for node in original, last:
@@ -168,8 +195,18 @@ class Copies(Case):
 
     def test_two_refused_originals_do_not_wait_for_each_other(self):
         *others, second, first = self.start(Cluster(5, **SMALL))
-        self.displace(first, second, *others)
-        self.displace(second, *others)
+        first.kill()
+        # The first copy must confirm the second one, so the two have to find each other.
+        copies = [self.copy(first).start()]
+        for node in second, *others:
+            wait_log(node, "if that is a copy")
+        second.kill()
+        copies.append(self.copy(second))
+        copies[1].start({"cluster": listing([*others, second, copies[0]])})
+        for node in others:
+            wait_log(node, f"{second.name} is at {second.host}:{copies[1].peer_port}")
+        for copy in copies:
+            copy.kill()
         wait_log(second.start(), "neither votes")
         for node in first.start(), second:
             wait_log(node, "the quarantine is over")
@@ -189,15 +226,21 @@ class Copies(Case):
 
 
 class Addresses(Case):
-    def move(self, node):
-        node.kill()
-        node.peer_port = harness.free_port()
-        return node.start()
-
-    def test_a_move_without_a_quorum_needs_the_option(self):
+    def test_the_command_restores_the_quorum_after_a_move(self):
         first, moved, last = self.start(Cluster(**SMALL))
         last.kill()
-        self.expect_held(self.move(moved), "no quorum of the other voters", first, moved)
+        self.move(moved)
+        wait_log(first, HELD)
+        with self.assertRaisesRegex(Exception, "CLUSTERDOWN"):
+            first.call("KV.MEMBER", "ADDRESS", moved.name, f"{moved.host}:{moved.peer_port}", "DRYRUN")
+        self.assertEqual(3, self.cluster.kvctl("member", "list", nodes=[first]).returncode)
+        self.set_address(moved, moved)
+        self.expect(moved, b"old")
+
+    def test_the_option_restores_the_quorum_after_a_move(self):
+        first, moved, last = self.start(Cluster(**SMALL))
+        last.kill()
+        self.expect_held(self.move(moved), "too few other voters", first, moved)
         for node in first, moved:
             node.kill()
             node.start({"cluster": listing(self.cluster.nodes)})
@@ -211,9 +254,9 @@ class Addresses(Case):
         self.expect(third, b"old")
 
     def test_one_of_a_pair_moves(self):
-        _, moved = self.start(Cluster(2, **SMALL))
-        self.expect(self.move(moved), b"old")
-        self.cluster.member("ADDRESS", moved.name, f"{moved.host}:{moved.peer_port}")
+        first, moved = self.start(Cluster(2, **SMALL))
+        self.set_address(self.move(moved), first)
+        self.expect(moved, b"old")
 
     def test_all_addresses_change_after_members_have_joined(self):
         cluster = self.enterContext(ShardedCluster(1, shards=1, **SMALL))

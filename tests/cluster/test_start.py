@@ -242,7 +242,7 @@ class Addresses(unittest.TestCase):
             cluster.nodes[0].kill()
             restarted.kill()
             restarted.start()
-            wait_log(cluster.nodes[1], "no quorum of the other voters", "wait for DNS")
+            wait_log(cluster.nodes[1], "too few other voters", "wait for DNS")
             names.set(node2=["127.0.0.1"], node3=["127.0.0.1"])
             restarted.wait_serving(60)
 

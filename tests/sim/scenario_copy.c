@@ -382,7 +382,7 @@ TEST(copy, f48_no_copy_is_admitted_behind_a_partition_or_a_broken_link)
         sim_run_for(sim, 1000);
         cut(sim, leader, patient);
         if (is_partition) cut(sim, leader, (leader + 2) % 3);
-        expect_copy_held(sim, leader, is_partition ? "no quorum" : "still talks to the original");
+        expect_copy_held(sim, leader, is_partition ? "too few" : "still talks to the original");
         sim_net_heal(sim);
         EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
         scenario_end(sim);
@@ -396,8 +396,67 @@ TEST(copy, f48_a_voter_that_has_not_met_the_copy_does_not_confirm_it)
     const uint32_t leader = sim_leader(sim);
     sim_run_for(sim, 1000);
     scenario_isolate(sim, patient, true, true);
-    expect_copy_held(sim, leader, "no quorum");
+    expect_copy_held(sim, leader, "too few");
     sim_net_heal(sim);
+    EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
+    scenario_end(sim);
+}
+
+/* A voter crashes at various moments of the poll. Whoever admits the copy relies on it to refuse the original. */
+TEST(copy, f48_a_copy_is_admitted_only_after_all_voters_have_recorded_it)
+{
+    uint32_t pending_count = 0;
+    for (uint64_t seed = 91; seed <= 98; seed++) {
+        struct sim *sim = begin(seed, 1);
+        const uint32_t others[] = {(patient + 1) % 3, (patient + 2) % 3};
+        sim_run_for(sim, 1000);
+        crash_patient(sim);
+        move_patient(sim, 2);
+        start_patient(sim);
+        const uint64_t start_id = sim->nodes[patient].core->peers->self.start_id;
+        uint32_t first = 0;
+        for (uint32_t ms = 0; !patient_at(sim, others[first])->is_unlisted; ms++) {
+            EXPECT_TRUE(ms < 20000);
+            sim_run_for(sim, 1);
+            first = patient_at(sim, others[1])->is_unlisted;
+        }
+
+        const uint32_t witness = others[first];
+        const uint32_t victim = others[1 - first];
+        sim_run_for(sim, seed % 4 * 100);
+        const bool has_recorded = patient_at(sim, victim)->identity.start_id == start_id;
+        pending_count += !has_recorded;
+        sim_crash(sim, victim, true);
+        for (uint32_t i = 0; i < 2 && !has_recorded; i++) {
+            sim_run_for(sim, 6000);
+            EXPECT_FALSE(patient_at(sim, witness)->is_connected);
+            EXPECT_FALSE(serves(sim));
+            sim_crash(sim, witness, true);
+            EXPECT_TRUE(sim_start(sim, witness));
+        }
+        EXPECT_TRUE(sim_start(sim, victim));
+        EXPECT_EQ(patient_at(sim, victim)->identity.start_id == start_id, has_recorded);
+        EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
+        scenario_end(sim);
+    }
+    EXPECT_TRUE(pending_count > 0);
+}
+
+/* The missing voter could be elected by the original and a member that is cut off from the original. */
+TEST(copy, f48_three_of_five_voters_admit_no_copy)
+{
+    struct sim *sim = scenario_begin(5, 5, 99);
+    const uint32_t leader = sim_leader(sim);
+    const uint32_t missing = (leader + 2) % 5;
+    patient = (leader + 1) % 5;
+    sim_run_for(sim, 1000);
+    sim_crash(sim, missing, false);
+    crash_patient(sim);
+    move_patient(sim, 2);
+    start_patient(sim);
+    sim_run_for(sim, 15000);
+    EXPECT_FALSE(patient_at(sim, leader)->is_unlisted);
+    EXPECT_TRUE(sim_start(sim, missing));
     EXPECT_TRUE(sim_run_until_true(sim, 15000, votes));
     scenario_end(sim);
 }

@@ -226,6 +226,7 @@ void identity_reincarnate(struct identity *identity, uint64_t random)
     put_u64(number, identity->incarnation);
     identity->start_id = non_zero(hash64_seeded(number, sizeof number, random));
     identity->is_accepted = false;
+    identity->is_reused = false;
 }
 
 enum err identity_read(struct disk *disk, struct identity *identity, char *message)
@@ -273,6 +274,7 @@ enum err identity_open(const struct config *config, struct disk *disk, uint64_t 
     bool is_alone = false;
     if (err == OK) err = find_others(disk, identity, &is_alone, message);
     const bool is_next = identity->is_accepted || identity->start_id == 0 || is_alone;
+    identity->is_reused = !is_next;
     if (err == OK && is_next) identity_reincarnate(identity, random);
     /* A new directory gets its identity before anything else is made in it; an old one is not touched until all
      * that is in it was found to be sound. */
@@ -324,7 +326,10 @@ enum err identity_load_peers(struct disk *disk, struct peers *peers, char *messa
     for (uint32_t i = 0; err == OK; i++) {
         err = identity_decode_peer(buf_slice(&bytes), i, &row);
         struct peer *peer = err == OK ? peers_find(peers, row.node_id) : NULL;
-        if (peer != NULL && row.directory_id == 0) peer->is_unlisted = row.start_id != 0;
+        if (peer != NULL && row.directory_id == 0) {
+            peer->is_unlisted = row.start_id != 0;
+            peer->is_pending = peer->is_unlisted && row.incarnation == 0;
+        }
         if (peer == NULL || row.directory_id == 0) continue;
         peer->identity.directory_id = row.directory_id;
         peer->identity.incarnation = row.incarnation;
@@ -350,7 +355,7 @@ enum err identity_save_peers(struct disk *disk, const struct peers *peers)
         /* A second row without a directory id marks the start as unlisted. Release 0.5 skips it. */
         buf_u64(&bytes, peers->list[i].identity.node_id);
         buf_u64(&bytes, 0);
-        buf_u64(&bytes, peers->list[i].identity.incarnation);
+        buf_u64(&bytes, peers->list[i].is_pending ? 0 : peers->list[i].identity.incarnation);
         buf_u64(&bytes, peers->list[i].identity.start_id);
     }
     sealed_end(&bytes);

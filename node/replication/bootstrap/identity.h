@@ -69,6 +69,7 @@ struct identity {
     /* A peer remembers more of this node than this directory does: it elects nobody */
     bool is_outdated;
     bool is_accepted;   /* a peer knows this start, so that the next one is another */
+    bool is_reused;     /* an earlier process had this start too; not stored */
     bool is_unfinished; /* a rescue was interrupted: it has to be run again before anything else */
 };
 

@@ -11,6 +11,8 @@
 #include "raft/guard.h"
 #include "storage/base/hash.h"
 
+#define ANTICIPATE_MS 10000u
+
 static uint64_t hash_of(const char *address)
 {
     return hash64(address, strlen(address)) | 1;
@@ -125,4 +127,32 @@ void addresses_follow_map(struct peer *peer, const char *address)
 {
     if (peer->is_connected || hash_of(address) == peer->overridden) return;
     memcpy(peer->listed_address, address, strlen(address) + 1);
+}
+
+void addresses_anticipate(struct core *core, uint64_t node_id, struct slice address)
+{
+    struct peer *peer = peers_find(core->peers, node_id);
+    struct config_member member;
+    struct buf entry = {0};
+    buf_text(&entry, "member=");
+    buf_append(&entry, address.data, address.size);
+    const bool is_valid = config_parse_member(buf_slice(&entry), &member) == NULL;
+    buf_close(&entry);
+    if (!is_valid || peer == NULL || !claim_is_unopposed(core, peer)) return;
+
+    core->peering->anticipated_ms = core->now_ms + ANTICIPATE_MS;
+    if (strcmp(peer->listed_address, member.address) == 0) return;
+    logger_write(core, CONFIG_INFO, "member_moved",
+                 "%s is at %s now, according to `kvctl member address`; it was at %s",
+                 peer->identity.name, member.address, peer->listed_address);
+    memcpy(peer->listed_address, member.address, strlen(member.address) + 1);
+    core->more = true;
+}
+
+bool addresses_expire(struct core *core)
+{
+    struct peering *peering = core->peering;
+    if (peering->anticipated_ms == 0 || core->now_ms < peering->anticipated_ms) return false;
+    peering->anticipated_ms = 0;
+    return true;
 }

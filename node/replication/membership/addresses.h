@@ -1,6 +1,6 @@
 /* addresses.h - chooses a member's listed address: the one in the log, or the one in the option `cluster`.
  *
- * Changing the log needs a quorum, so only the option can help after most addresses have changed. But the option may
+ * Changing the log needs a quorum, so only the option can help after all addresses have changed. But the option may
  * also be older than the log, for example after `kvctl member replace`. Its entry for a member therefore applies if
  *
  *   - the log still has the address with which the cluster was created, or
@@ -14,6 +14,8 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "storage/base/bytes.h"
 
 struct core;
 struct identity_member;
@@ -32,5 +34,10 @@ bool addresses_welcomed(struct core *core, struct peer *peer);
 void addresses_correct(struct peer *peer);
 /* In other shards than shard 0: @address is that of the peer's node in the shard map. */
 void addresses_follow_map(struct peer *peer, const char *address);
+/* An operator has given @address for a member, and no leader can log it yet. If that member is unreachable and a
+ * process claims to be it (node/replication/claim.h), this becomes its listed address for a few seconds. */
+void addresses_anticipate(struct core *core, uint64_t node_id, struct slice address);
+/* Call periodically. True: such addresses have expired, so call follow_list(). */
+bool addresses_expire(struct core *core);
 
 #endif
