@@ -18,10 +18,24 @@ static const uint8_t of_insight[] = {WIRE_MONITOR_WANT, WIRE_MONITOR_LINES, WIRE
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Meanwhile, process 1 claims to be node 2, and round 1 of its poll is under way. */
+static enum err take_ping(struct core *core, const struct wire_frame *frame)
+{
+    struct core_link link = {
+        .hold = {.is_held = true, .node_id = 2, .poll = {.process = 1, .number = 1, .awaited = 1}}};
+    list_append(&core->peering->links, &link.all);
+    peers_find(core->peers, 2)->level = WIRE_LEVEL;
+    ping_preview(core, frame, &link.hold);
+    const enum err err = ping_receive(core, frame);
+    CHECK((link.hold.poll.recorded & ~link.hold.poll.agreed) == 0);
+    list_remove(&link.all);
+    return err;
+}
+
 static void take_frame(struct fixture *fixture, uint8_t type, struct slice body)
 {
     const struct wire_frame frame = {.type = type,
-                                     .from = body.size > 0 ? body.data[0] % 3u + 1u : 1u,
+                                     .from = body.size > 0 ? body.data[0] % 3u + 1u : 2u,
                                      .incarnation = body.size > 1 ? body.data[1] % 2u : 0u,
                                      .body = body};
     const bool is_read = type == WIRE_READ_ASK || type == WIRE_READ_TELL;
@@ -35,7 +49,9 @@ static void take_frame(struct fixture *fixture, uint8_t type, struct slice body)
     } else if (type == WIRE_REACH) {
         err = reach_receive(fixture->core, &frame);
     } else if (type == WIRE_PING || type == WIRE_PONG) {
-        err = ping_receive(fixture->core, &frame);
+        err = take_ping(fixture->core, &frame);
+    } else if (type == WIRE_ENCRYPTED) {
+        err = plaintext_guard_receive(fixture->core, &frame);
     } else if (type == WIRE_FORWARD_CANCEL) {
         err = abandon_receive(fixture->core, &frame);
     } else if (is_read) {
@@ -157,7 +173,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                    : WIRE_READ_ASK,
                        bytes);
             break;
-        case 6: take_frame(&fixture, what & 8 ? WIRE_REACH : WIRE_READ_TELL, bytes); break;
+        case 6:
+            take_frame(&fixture,
+                       what & 128 ? WIRE_ENCRYPTED
+                       : what & 8 ? WIRE_REACH
+                                  : WIRE_READ_TELL,
+                       bytes);
+            break;
         default: fixture_run(&fixture, want);
         }
         core_check(fixture.core);
