@@ -121,11 +121,17 @@ bool encrypted_disk_is_wrapper(const struct disk *disk)
     return disk->open == wrapper_open;
 }
 
-bool encrypted_disk_is_retired(const struct disk *disk, disk_file file)
+bool encrypted_disk_is_outdated(const struct disk *disk, disk_file file)
 {
     CHECK(encrypted_disk_is_wrapper(disk));
     const struct open_file *open = slot_of(disk->context, file); /* No lock, as in read_now(). */
     return open->file.key != NULL && open->file.key != disk->keyring->newest;
+}
+
+bool encrypted_disk_is_retired(const struct disk *disk, disk_file file)
+{
+    return encrypted_disk_is_outdated(disk, file) &&
+           slot_of(disk->context, file)->file.key != disk->keyring->outgoing;
 }
 
 /* Closes @handle of the inner disk, or leaves that to a read that still uses it. */

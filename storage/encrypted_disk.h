@@ -26,6 +26,8 @@ bool encrypted_disk_is_wrapper(const struct disk *disk);
 /* Returns the disk beneath the wrapper @disk, for other threads' access to those files. */
 struct disk *encrypted_disk_inner(const struct disk *disk);
 /* True if the data key of @file is not the newest. Only for the thread that submits. */
+bool encrypted_disk_is_outdated(const struct disk *disk, disk_file file);
+/* The same, but only once the rotation has ended. The file must then take no new data. */
 bool encrypted_disk_is_retired(const struct disk *disk, disk_file file);
 
 /* ---- encrypted_disk_rewrite.c: replaces each file that has a retired key with a copy ---------- */

@@ -178,7 +178,6 @@ static enum err write_file(struct keyring *keyring, struct disk *disk,
     if (err == OK) {
         if (adds_key) add_key(keyring, row);
         keyring->count = kept_count(keyring);
-        keyring->master_id = master->id;
         keyring->file_hash = hash;
     }
     explicit_bzero(row, sizeof row);
@@ -197,11 +196,30 @@ enum keyring_problem keyring_check_rotation(const struct keyring *keyring,
     return master_key_is_weak(first) ? KEYRING_KEY_WEAK : KEYRING_NO_PROBLEM;
 }
 
+enum err keyring_begin_rotation(struct keyring *keyring, struct disk *disk,
+                                const struct master_keys *masters)
+{
+    if (keyring_check_rotation(keyring, masters) != KEYRING_NO_PROBLEM) return ERR_INVALID;
+    CHECK(keyring->outgoing == NULL);
+    keyring->outgoing = keyring->newest;
+    const enum err err = write_file(keyring, disk, &masters->list[0], true);
+    if (err != OK) keyring->outgoing = NULL;
+    return err;
+}
+
+void keyring_end_rotation(struct keyring *keyring, const struct master_keys *masters)
+{
+    /* In this order: once the new ID is visible, no write may use the previous key. */
+    keyring->outgoing = NULL;
+    keyring->master_id = masters->list[0].id;
+}
+
 enum err keyring_rotate(struct keyring *keyring, struct disk *disk,
                         const struct master_keys *masters)
 {
-    if (keyring_check_rotation(keyring, masters) != KEYRING_NO_PROBLEM) return ERR_INVALID;
-    return write_file(keyring, disk, &masters->list[0], true);
+    const enum err err = keyring_begin_rotation(keyring, disk, masters);
+    if (err == OK) keyring_end_rotation(keyring, masters);
+    return err;
 }
 
 enum err keyring_rewrite(struct keyring *keyring, struct disk *disk,

@@ -57,9 +57,10 @@ enum keyring_exposure {
 
 /* All zeros is an empty keyring. */
 struct keyring {
-    uint64_t file_hash;                     /* Of the file, when it is intact. */
-    struct data_key *_Atomic newest;        /* Encrypts new files. */
-    _Atomic uint64_t master_id;             /* Of the key that opens the file. */
+    uint64_t file_hash;                /* Of the file, when it is intact. */
+    struct data_key *_Atomic newest;   /* Encrypts new files. */
+    struct data_key *_Atomic outgoing; /* During a rotation, the key that it will retire. */
+    _Atomic uint64_t master_id; /* Of the key that opens the file, once a rotation has ended. */
     _Atomic enum keyring_problem problem;   /* Set by the host, for the doctor and metrics. */
     _Atomic uint32_t count;                 /* Of the keys in the file. */
     _Atomic uint64_t retired_size;          /* Of the files with a retired key, at the last scan. */
@@ -92,6 +93,11 @@ enum err keyring_rewrite(struct keyring *keyring, struct disk *disk,
 /* The same, but adds no data key. */
 enum err keyring_save(struct keyring *keyring, struct disk *disk,
                       const struct master_keys *masters);
+/* The two halves of keyring_rotate(). Between them, a log may keep the previous data key while it creates a segment
+ * with the new one, and nothing else may change @keyring. Call the second only if the first has succeeded. */
+enum err keyring_begin_rotation(struct keyring *keyring, struct disk *disk,
+                                const struct master_keys *masters);
+void keyring_end_rotation(struct keyring *keyring, const struct master_keys *masters);
 /* False if KEYRING_FILE is missing, unreadable, or not two copies of what was last loaded or written. */
 bool keyring_is_intact(const struct keyring *keyring, struct disk *disk);
 

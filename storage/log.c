@@ -622,9 +622,14 @@ COLD void log_roll(struct log *log)
 
 void log_follow_key(struct log *log)
 {
+    const struct disk *disk = log->config.disk;
     if (log->stopped) return;
-    if (leaves_retired_key(log)) log_roll(log);
-    if (spare_ready(log) && has_retired_key(log, log->spare)) spare_discard(log);
+
+    /* The spare is replaced first, so that no write waits for it. */
+    if (spare_ready(log) && encrypted_disk_is_outdated(disk, log->spare->handle))
+        spare_discard(log);
+    if (log->active == NULL || !encrypted_disk_is_outdated(disk, log->active->handle)) return;
+    if (spare_ready(log) || has_retired_key(log, log->active)) log_roll(log);
 }
 
 void log_stop(struct log *log)

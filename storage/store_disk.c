@@ -42,6 +42,7 @@ void store_reencrypt(struct store *store, uint64_t rate, uint64_t now_ms)
         .free_size_min = STORE_FREE_SEGMENTS * store->config.segment_size,
     };
     log_follow_key(&store->log);
+    if (store->config.disk->keyring->outgoing != NULL) return; /* The log goes first. */
     encrypted_disk_rewrite_tick(store->config.disk, &options, now_ms);
 }
 

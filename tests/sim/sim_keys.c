@@ -6,6 +6,7 @@
 #include "tests/sim/sim.h"
 
 #define SCAN_INTERVAL (SIM_SECOND / 5)
+#define GRACE_MAX (SIM_SECOND / 5) /* Often too short for a new segment. */
 #define ROTATION_INTERVAL_MAX (8 * SIM_SECOND)
 
 static void check_log(struct sim *sim, struct sim_node *node)
@@ -66,8 +67,14 @@ void sim_keys_turn(struct sim *sim, struct sim_node *node)
         drop_keys(sim, node);
     }
     if (sim->now < disk->rotation.rotate_at) return;
+    if (disk->keyring.outgoing == NULL) {
+        disk->rotation.rotate_at = sim->now + prng_below(&disk->key_prng, GRACE_MAX);
+        disk->keyring.outgoing = disk->keyring.newest;
+        keyring_add_ephemeral(&disk->keyring);
+        return;
+    }
     disk->rotation.rotate_at = sim->now + prng_below(&disk->key_prng, ROTATION_INTERVAL_MAX);
-    keyring_add_ephemeral(&disk->keyring);
+    disk->keyring.outgoing = NULL;
     disk->rotation.key = disk->keyring.newest;
     disk->rotation.last_index = store_last_index(core_store(node->core));
     sim_note(sim, "n%u rotates its key", node->number + 1);

@@ -198,6 +198,32 @@ TEST(reencryption, a_key_stays_if_the_scan_may_have_missed_a_file)
     sim_disk_close(&sim);
 }
 
+TEST(reencryption, no_write_waits_for_the_segment_with_the_new_key)
+{
+    static struct fixture f;
+    fixture_init(&f, 1);
+    sim_disk_encrypt(&f.disk);
+    fixture_open(&f);
+    fixture_append(&f, 1, 10);
+    fixture_sync(&f);
+    log_turn(&f.log, 0);
+    sim_disk_settle(&f.disk);
+
+    f.disk.keyring.outgoing = f.disk.keyring.newest;
+    keyring_add_ephemeral(&f.disk.keyring);
+    for (uint32_t i = 0; i < 3; i++) {
+        log_follow_key(&f.log);
+        fixture_append(&f, 1, 10);
+        fixture_flush(&f);
+        EXPECT_TRUE(f.log.write_pending);
+        log_turn(&f.log, 0);
+        sim_disk_settle(&f.disk);
+    }
+    EXPECT_TRUE(!encrypted_disk_is_outdated(&f.disk.disk, f.log.active->handle));
+    fixture_verify(&f);
+    fixture_end(&f);
+}
+
 TEST(reencryption, no_entry_after_a_rotation_has_the_retired_key)
 {
     static struct fixture f;

@@ -29,6 +29,10 @@
 #define STALLED_SCANS 60u            /* without progress, after which scans become rare */
 #define SCAN_PAUSE_FACTOR 20u        /* as a multiple of a scan's duration */
 #define STOP_NS UINT64_C(2000000000) /* that a shutdown waits for the key file */
+#define FREE_SEGMENTS 2u             /* that a rotation needs */
+#define GRACE_FACTOR 8u              /* as a multiple of the time that the keyring took to write */
+#define GRACE_NS_MIN UINT64_C(100000000)
+#define GRACE_NS_MAX UINT64_C(10000000000)
 #define OPEN_FLAGS (O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
 
 /* Whoever polls holds the mutex, except while it reads the key file. A shutdown abandons a thread that hangs there. */
@@ -43,7 +47,7 @@ struct key_poller {
 
     uv_mutex_t mutex; /* Guards the rest. */
     uv_cond_t ended;
-    bool has_ended;
+    bool has_thread, has_ended;
     bool is_abandoned; /* The pointers below are invalid. */
     const struct config *config;
     struct disk *disk;
@@ -193,16 +197,39 @@ static bool should_write(const struct key_poller *poller, const struct attempt *
            (scrubs && !keyring_is_intact(poller->keyring, poller->disk));
 }
 
+/* Each log then needs a new segment. On a full disk, it would lose the space that is kept for deletes and elections. */
+static enum err rotate(struct key_poller *poller, const struct master_keys *masters)
+{
+    struct disk *disk = poller->disk;
+    uint64_t available = 0;
+    if (disk->space(disk->context, &available) == OK &&
+        available < FREE_SEGMENTS * poller->config->segment_size)
+        return ERR_NOSPACE;
+
+    const uint64_t begin_ns = uv_hrtime();
+    const enum err err = keyring_begin_rotation(poller->keyring, disk, masters);
+    if (err != OK) return err;
+
+    /* The logs create their segments meanwhile. One that takes longer delays its writes, which is safe. */
+    const uint64_t grace_ns = GRACE_NS_MIN + GRACE_FACTOR * (uv_hrtime() - begin_ns);
+    const uint64_t end_ns = uv_hrtime() + (grace_ns < GRACE_NS_MAX ? grace_ns : GRACE_NS_MAX);
+    while (poller->has_thread && !poller->is_stopping && uv_hrtime() < end_ns) uv_sleep(10);
+    keyring_end_rotation(poller->keyring, masters);
+    return OK;
+}
+
 static void write_keyring(struct key_poller *poller, const struct master_keys *masters,
                           struct attempt *attempt)
 {
     const bool rotates = should_rotate(attempt);
-    const enum err err = rotates ? keyring_rotate(poller->keyring, poller->disk, masters)
+    const enum err err = rotates ? rotate(poller, masters)
                                  : keyring_save(poller->keyring, poller->disk, masters);
     if (err != OK) {
         attempt->problem = KEYRING_WRITE_FAILED;
         (void)snprintf(attempt->message, sizeof attempt->message,
-                       "file " KEYRING_FILE ": cannot be written: %s", err_name(err));
+                       "file " KEYRING_FILE ": cannot be written: %s%s", err_name(err),
+                       rotates && err == ERR_NOSPACE ? " (a rotation needs twice segment-size)"
+                                                     : "");
     } else if (rotates) {
         poller->scan_poll = poller->stalled_count = 0;
         audit(poller, attempt);
@@ -443,6 +470,7 @@ void host_keys_start(struct host_keys *keys, uv_loop_t *loop, const struct confi
     host_keys_poll(keys);
     warn_of_weak_key(poller);
 
+    poller->has_thread = true;
     const int code = host_thread_create(&keys->thread, HOST_THREAD_DISK_STACK_SIZE, run_thread,
                                         poller);
     if (code != 0)
