@@ -109,6 +109,7 @@ TEST(config, every_option_reads_back_what_it_was_set_to)
         EXPECT_TRUE(option->description[0] != 0 && option->values[0] != 0);
         struct config again = config;
         EXPECT_EQ(config_set(&again, option->name, (const char *)text.data, message), OK);
+        config.is_given[count] = true;
         EXPECT_BYTES(&again, &config, sizeof config);
         buf_close(&text);
     }

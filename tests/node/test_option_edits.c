@@ -41,6 +41,22 @@ TEST(option_edits, the_later_change_wins_even_if_the_clock_goes_back)
     fixture_close(&fixture);
 }
 
+TEST(option_edits, setting_an_option_to_its_default_is_an_edit)
+{
+    char message[CONFIG_MESSAGE_SIZE];
+    open_with_override();
+    EXPECT_EQ(config_set(&configured, "max-connections", "10000", message), OK);
+    EXPECT_EQ(restart(), 10000);
+    EXPECT_TEXT(fixture_say(&fixture, "CONFIG SET maxclients 60 timeout 9"), "+OK\r\n");
+    EXPECT_EQ(restart(), 60);
+
+    EXPECT_EQ(config_set(&configured, "idle-timeout", "0", message), OK);
+    core_reload(fixture.core, &configured);
+    EXPECT_EQ(fixture.config.idle_timeout_ms, 0);
+    EXPECT_EQ(fixture.config.max_connections, 60);
+    fixture_close(&fixture);
+}
+
 TEST(option_edits, a_default_that_follows_the_memory_limit_is_no_edit)
 {
     open_with_override();

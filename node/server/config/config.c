@@ -380,7 +380,7 @@ enum err config_set_verbatim(struct config *config, struct slice name, struct sl
     const bool has_zero = value.size > 0 && memchr(value.data, 0, value.size) != NULL;
     if (has_zero || !set_value(config, row, value, &refusal))
         return refuse_value(row, refusal, message);
-    if (row->offset == offsetof(struct config, name)) config->has_name = true;
+    config->is_given[at] = true;
     return OK;
 }
 
@@ -425,6 +425,7 @@ void config_defaults(struct config *config, const char *host_name)
         const enum err err = config_set(config, row->option.name, row->option.fallback, message);
         CHECK(err == OK);
     }
+    memset(config->is_given, 0, sizeof config->is_given);
     /* A host name may hold anything; what is no name of ours must not stop a node without options. */
     uint32_t size = 0;
     for (; size < NAME_SIZE_MAX && host_name[size] != 0; size++) {
@@ -446,7 +447,7 @@ static const struct config_member *find_self(const struct config *config)
 
 void config_adopt_name(struct config *config, const char *name)
 {
-    if (config->has_name || find_self(config) != NULL) return;
+    if (config->is_given[config_find(slice_text("name"))] || find_self(config) != NULL) return;
     (void)snprintf(config->name, sizeof config->name, "%s", name);
 }
 

@@ -47,7 +47,6 @@ enum config_disk_io { CONFIG_DISK_AUTO, CONFIG_DISK_THREAD, CONFIG_DISK_URING };
 
 struct config {
     char name[NAME_SIZE_MAX + 1];
-    bool has_name;                /* The option was given. */
     char zone[NAME_SIZE_MAX + 1]; /* The failure domain; empty: none. */
     char data[CONFIG_PATH_MAX];
     char data_verbatim[CONFIG_PATH_MAX]; /* as it was given, with quotes and blanks around it */
@@ -157,6 +156,7 @@ struct config {
     uint64_t map_size;   /* of data files that are read through memory; 0: none */
     uint64_t io_threads; /* 0: derived from the CPU count; 1: main thread only, as in Redis */
     enum config_log_format log_format;
+    bool is_given[CONFIG_OPTIONS_MAX]; /* Indexed like the table. It may still equal the default. */
 };
 
 void config_defaults(struct config *config, const char *host_name);

@@ -228,7 +228,7 @@ void host_options_adopt_name(struct config *config)
 {
     struct identity identity;
     /* If it cannot be read, the start reports why. */
-    if (!config->has_name &&
+    if (!config->is_given[config_find(slice_text("name"))] &&
         host_disk_peek_identity(config->data, config->encryption_key_file, &identity))
         config_adopt_name(config, identity.name);
 }

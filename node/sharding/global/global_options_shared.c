@@ -59,7 +59,10 @@ static void log_override(struct core *core, uint32_t at)
     if (option->node_option == NULL || !cluster_options_is_set(value) ||
         strcmp(value->text, configured) == 0)
         return;
-    logger_write(core, CONFIG_INFO, "options_changed",
+
+    /* A node that has no record of its earlier configuration cannot tell whether this hides an edit. */
+    const bool is_default = (core->options->configured.defaults >> at & 1) != 0;
+    logger_write(core, is_default ? CONFIG_INFO : CONFIG_WARN, "options_changed",
                  "%s is '%s' for the whole cluster; `CONFIG SET %s default` restores the "
                  "configured '%s'",
                  option->node_option, value->text, option->name, configured);

@@ -22,6 +22,8 @@ void option_edits_read(const struct config *config, struct cluster_configured *c
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
         const struct cluster_value usual = cluster_options_read(defaults, at);
         configured->values[at] = cluster_options_read(config, at);
+        const char *name = cluster_options_row(at)->node_option;
+        if (name != NULL && config->is_given[config_find(slice_text(name))]) continue;
         if (strcmp(configured->values[at].text, usual.text) == 0) configured->defaults |= 1u << at;
     }
     mem_free(defaults);
@@ -109,8 +111,11 @@ void option_edits_note(struct core *core, const struct cluster_configured *befor
 {
     struct cluster_options *options = core->options;
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
-        if (((before->defaults & options->configured.defaults) >> at & 1) != 0 ||
-            strcmp(before->values[at].text, options->configured.values[at].text) == 0)
+        const bool was_default = (before->defaults >> at & 1) != 0;
+        const bool is_default = (options->configured.defaults >> at & 1) != 0;
+        if (was_default == is_default &&
+            (is_default ||
+             strcmp(before->values[at].text, options->configured.values[at].text) == 0))
             continue;
         const uint64_t known = options->values[at].version;
         options->edits.pending |= 1u << at;
