@@ -8,7 +8,8 @@
 #include "raft/peer.h"
 #include "storage/base/check.h"
 
-#define NOTE_MS 2000u /* A node repeats KV.JOIN every second. */
+#define NOTE_MS 2000u               /* A node repeats KV.JOIN every second. */
+#define NOTE_PREFIX "unencrypted: " /* kvctl recognizes this. */
 
 void plaintext_guard_announce(struct core *core, struct peer *peer)
 {
@@ -33,17 +34,44 @@ static bool is_new(const struct core *core)
            store_term_at(store, change_index) == store_term_at(store, last);
 }
 
+/* First members without a key can elect a leader before they meet the first member @id. Until a client has written,
+ * the order of their starts makes no difference. */
+static bool is_bootstrapping_with(const struct core *core, uint64_t id)
+{
+    const struct identity *identity = core->identity;
+    const struct shard *shard = core->shard;
+    if (!identity->is_new || shard->is_sharded || shard->store == NULL ||
+        spaces_key_count(store_spaces(shard->store), shard->now) > 0)
+        return false;
+    for (uint32_t i = 0; i < identity->member_count; i++) {
+        if (identity->members[i].id == id) return true;
+    }
+    return false;
+}
+
 enum err plaintext_guard_receive(struct core *core, const struct wire_frame *frame)
 {
     const struct peer *peer = peers_find(core->peers, frame->from);
     if (peer == NULL || core->shard->id != 0 || frame->body.size != 0) return ERR_CORRUPT;
-    core->plaintext_guard->encrypted_ids[peer - core->peers->list] = frame->from;
-    if (core->disk->keyring != NULL || core->config->allow_plaintext || !is_new(core)) return OK;
+    uint64_t *known_id = &core->plaintext_guard->encrypted_ids[peer - core->peers->list];
+    const bool is_first = *known_id != frame->from;
+    *known_id = frame->from;
+    if (core->disk->keyring != NULL || core->config->allow_plaintext) return OK;
+
+    if (!is_new(core) && !(is_first && is_bootstrapping_with(core, frame->from))) {
+        if (is_first)
+            logger_write(core, CONFIG_WARN, "partly_encrypted",
+                         "%s is encrypted, but this node has no key and stores plaintext: convert "
+                         "it as docs/operating/encryption.md describes, or set allow-plaintext",
+                         peer->identity.name);
+        return OK;
+    }
 
     logger_write(
         core, CONFIG_ERROR, "failed",
         "%s is encrypted, and this node has no key, so it accepts no data: start it on an empty "
-        "directory with encryption-key-file and join, and run `kvctl member replace %s`; or "
+        "directory with encryption-key-file and join, and run `kvctl member replace %s` "
+        "(without a quorum, create the cluster again); or "
         "set allow-plaintext to let it store the data unencrypted",
         peer->identity.name, core->config->name);
     core->failed = EXIT_BAD_CONFIG;
@@ -60,10 +88,23 @@ static bool has_encrypted_member(const struct core *core)
     return core->disk->keyring != NULL;
 }
 
-bool plaintext_guard_admit(struct core *core, uint64_t id)
+/* Older releases do not report whether they have a key. While one is a member, it would admit them as the leader, and
+ * operators must be able to replace it. */
+static bool is_unverifiable(const struct core *core, uint8_t level)
+{
+    return level < WIRE_LEVEL_FINALIZE && !core->config->allow_plaintext &&
+           peers_level(core->peers, WIRE_LEVEL, 0) >= WIRE_LEVEL_FINALIZE;
+}
+
+const char *plaintext_guard_check_join(struct core *core, uint64_t id, uint8_t level,
+                                       bool lacks_key)
 {
     struct plaintext_guard *guard = core->plaintext_guard;
-    if (!has_encrypted_member(core)) return true;
+    if (!has_encrypted_member(core) || (!lacks_key && !is_unverifiable(core, level))) return NULL;
+    const char *note = NOTE_PREFIX PLAINTEXT_GUARD_REASON;
+    if (!lacks_key)
+        note = NOTE_PREFIX "the cluster is encrypted, and this node's release does not report "
+                           "whether it has a key: join with release 0.6 or later";
 
     uint32_t oldest = 0;
     for (uint32_t i = 1; i < PEERS_MAX; i++) {
@@ -71,16 +112,16 @@ bool plaintext_guard_admit(struct core *core, uint64_t id)
     }
     guard->rejected[oldest].id = id;
     guard->rejected[oldest].until_ms = core->now_ms + NOTE_MS;
-    return false;
+    guard->rejected[oldest].note = note;
+    return note + strlen(NOTE_PREFIX);
 }
 
 const char *plaintext_guard_note(const struct core *core, uint64_t id)
 {
     const struct plaintext_guard *guard = core->plaintext_guard;
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
-        /* kvctl recognizes this by the first word. */
         if (guard->rejected[i].id == id && core->now_ms < guard->rejected[i].until_ms)
-            return "unencrypted: " PLAINTEXT_GUARD_REASON;
+            return guard->rejected[i].note;
     }
     return "";
 }

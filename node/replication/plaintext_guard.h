@@ -3,7 +3,7 @@
  *
  * The first frame that an encrypted node sends on a connection is ENCRYPTED, which has no body. A node that must not
  * have the data exits on it, before it has voted or received an entry, however it has become a member. A member that
- * already has data continues, so that a cluster can be converted node by node. Shard 0 decides for the whole node.
+ * already has data only warns, so that a cluster can be converted node by node. Shard 0 decides for the whole node.
  *
  * KV.JOIN rejects such a node earlier, while it can still be restarted with a key. This guards against mistakes: a
  * node that lies is not detected. */
@@ -30,6 +30,7 @@ struct plaintext_guard {
     uint64_t encrypted_ids[PEERS_MAX]; /* Indexed like struct peers. */
     struct {
         uint64_t id, until_ms;
+        const char *note;
     } rejected[PEERS_MAX]; /* The expected nodes that this leader has recently rejected. */
 };
 
@@ -38,8 +39,9 @@ void plaintext_guard_announce(struct core *core, struct peer *peer);
 /* Handles an ENCRYPTED frame. After an error, the caller closes the link. */
 enum err plaintext_guard_receive(struct core *core, const struct wire_frame *frame);
 
-/* Returns whether the expected node @id, which has sent PLAINTEXT_GUARD_OPTION, may join. */
-bool plaintext_guard_admit(struct core *core, uint64_t id);
+/* Returns why the expected node @id of @level may not join, or NULL. @lacks_key: it has sent PLAINTEXT_GUARD_OPTION. */
+const char *plaintext_guard_check_join(struct core *core, uint64_t id, uint8_t level,
+                                       bool lacks_key);
 /* Returns the member list's note for an expected node that is being rejected, or an empty text. */
 const char *plaintext_guard_note(const struct core *core, uint64_t id);
 

@@ -92,6 +92,25 @@ class Members(Case):
     def test_a_founding_member_without_a_key_exits(self):
         self.last_node_gets_nothing(self.cluster(3, start=False))
 
+    def start_two_without_a_key(self):
+        *keyless, last = self.cluster(3, start=False).nodes
+        for node in keyless:
+            node.start({OPTION: None})
+        return [node.wait_serving(PATIENCE) for node in keyless], last
+
+    def test_founding_members_without_a_key_exit_although_they_have_a_leader(self):
+        keyless, last = self.start_two_without_a_key()
+        last.start()
+        self.assertEqual([EXIT_CONFIG] * 2, [node.wait_exit(PATIENCE) for node in keyless])
+
+    def test_founding_members_that_have_data_warn_and_keep_serving(self):
+        keyless, last = self.start_two_without_a_key()
+        keyless[0].call("SET", "key", 1)
+        self.assertEqual([b"1"] * 2, [node.call("GET", "key") for node in keyless])
+        last.start()
+        wait_until("both warn", lambda: all("stores plaintext" in node.log() for node in keyless))
+        self.assertEqual([b"1"] * 2, [node.call("GET", "key") for node in keyless])
+
     def test_a_member_that_was_restored_without_a_key_exits(self):
         source, cluster, backup = self.cluster(), self.cluster(3, start=False), self.folder / "backup"
         data.fill(source.nodes[0], "k", 10, 100)
@@ -148,6 +167,18 @@ class RetiredKey(Case):
         node.kill()
         self.assertEqual(0, retired(node.start().wait_serving(PATIENCE)))
         self.assertIn(VALUE, wait_until("the key is served", lambda: node.call("HGET", NAME + b":1499", "text")))
+
+    def test_a_rotation_leaves_a_full_disk_its_space_for_deletes(self):
+        mount = self.enterContext(harness.Mount(str(self.folder / "disk"), "tmpfs", 16 << 20))
+        node, new = self.cluster(data_root=[mount.path]).nodes[0], secrets.token_hex(32)
+        node.call("SET", "key", 1)
+        mount.balloon(128 << 10)  # The keyring fits, but no segment does.
+        self.put_keys(new, self.key)
+        node.process.send_signal(signal.SIGHUP)
+        wait_until("the rotation waits", lambda: "a rotation needs" in node.log())
+        self.assertEqual((0, 1), (retired(node), node.call("DEL", "key")))
+        mount.burst()
+        self.wait_key([node], new)
 
     def test_files_that_were_set_aside_keep_their_key(self):
         cluster = self.cluster()

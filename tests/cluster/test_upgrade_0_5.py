@@ -84,6 +84,31 @@ class Sharded(RollingUpgrade):
 
 
 class EncryptedMembers(test_encryption.Case):
+    def test_a_node_of_0_5_joins_only_while_a_member_runs_that_release(self):
+        cluster = self.cluster(3, start=False)
+        for node in cluster.nodes:
+            node.bin = RELEASE_0_5
+        first, second, last = cluster.start().nodes
+        first.call("SET", "key", 1)
+
+        def restart(node, program):
+            self.assertEqual(0, node.terminate())
+            node.bin = program
+            node.start().wait_serving(60)
+        for node in first, second, last:
+            restart(node, None)
+        new = cluster.joiner("node4")
+        new.bin = RELEASE_0_5
+        new.start({test_encryption.OPTION: None})
+        done = cluster.kvctl("member", "add", new.name, f"{new.host}:{new.peer_port}", "--learner", "--wait")
+        self.assertEqual((1, True), (done.returncode, "whether it has a key" in done.stderr), done)
+        new.kill()
+        self.assertEqual({"LOCK", "JOINING"}, set(os.listdir(new.data)))
+
+        shutil.rmtree(new.data)
+        restart(last, RELEASE_0_5)
+        self.assertEqual(b"1", new.start().wait_serving(60).call("GET", "key"))
+
     def test_a_node_without_a_key_does_not_join_and_a_reencrypted_one_rolls_back(self):
         cluster, key = self.cluster(start=False), secrets.token_hex(32)
         old = cluster.nodes[0]
@@ -101,6 +126,18 @@ class EncryptedMembers(test_encryption.Case):
         self.assertEqual(0, new.terminate())
         new.bin = RELEASE_0_5
         data.verify(new.start().wait_serving(60), "k", 200, 2000)
+
+
+class Options(RollingUpgrade):
+    def test_an_upgrade_keeps_a_config_set_and_warns_of_the_option_that_it_hides(self):
+        node = self.enterContext(harness.Cluster(1, start=False, max_connections=500)).nodes[0]
+        node.bin = RELEASE_0_5
+        node.start().wait_serving().call("CONFIG", "SET", "maxclients", 900)
+        self.assertEqual(0, node.terminate())
+        node.bin = None
+        node.start()
+        wait_until("the node warns", lambda: "warn  max-connections is '900'" in node.log())
+        self.assertEqual(b"900", node.call("CONFIG", "GET", "maxclients")[1])
 
 
 class Files(test_encryption.Case):

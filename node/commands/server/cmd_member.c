@@ -861,10 +861,13 @@ static void join(struct request *request)
         if (!slice_equal(name, slice_text(one->name))) continue;
         if (is_same_directory || one->state == CONF_CHANGE_EXPECTED) row = one;
     }
+    const char *refusal = row != NULL ? plaintext_guard_check_join(request->core, row->id,
+                                                                   (uint8_t)level, lacks_key)
+                                      : NULL;
     if (row == NULL) {
         reply_wait(request, name, address, find_non_member(request, name));
-    } else if (lacks_key && !plaintext_guard_admit(request->core, row->id)) {
-        (void)eval_error(eval, "WAIT " PLAINTEXT_GUARD_REASON);
+    } else if (refusal != NULL) {
+        eval_errorf(eval, "WAIT %s", refusal);
     } else if (row->state == CONF_CHANGE_EXPECTED && !may_write(request)) {
         /* A claim is valid only if it can be written to the log. */
         (void)eval_error(
