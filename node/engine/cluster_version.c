@@ -273,6 +273,15 @@ void cluster_version_tick(struct shard *shard)
         version->is_unlogged = true;
 }
 
+static void note_first_use_of_8(struct shard *shard)
+{
+    if (cluster_version_baseline(shard).source != BASELINE_ASSUMED) return;
+    logger_write(shard->core, CONFIG_WARN, "cluster_version_used",
+                 "a command has used a feature of release 0.5: a rollback to 0.5 is still "
+                 "possible, but not to 0.4");
+    keep_assumed(shard, WIRE_LEVEL_CHUNKS);
+}
+
 void cluster_version_turn(struct shard *shard)
 {
     struct cluster_version *version = &shard->version;
@@ -287,7 +296,7 @@ void cluster_version_turn(struct shard *shard)
         return;
     }
     if (wanted != 0 && wanted > newest_level(shard, LEVEL_KEY)) {
-        if (wanted == WIRE_LEVEL_CHUNKS) keep_assumed(shard, wanted);
+        if (wanted == WIRE_LEVEL_CHUNKS) note_first_use_of_8(shard);
         log_level(shard, LEVEL_KEY, wanted);
     }
     if (shard_ready(shard) && must_log_baseline(shard)) cluster_version_keep_baseline(shard);

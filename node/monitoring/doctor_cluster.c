@@ -450,7 +450,7 @@ static void check_finalized(struct core *core)
     const struct shard *shard = core->shard;
     /* A node that is catching up may not have the version yet. */
     if (!cluster_version_can_roll_back(shard) ||
-        (!shard->was_ready && cluster_version_baseline(shard).source == BASELINE_ASSUMED))
+        (!shard->was_ready && cluster_version_baseline(shard).source <= BASELINE_ASSUMED))
         return;
     doctor_observe(core, DOCTOR_UNFINALIZED, FINDING_NOTE, "", 0,
                    "When all nodes are upgraded and you no longer need a rollback, run `kvctl "

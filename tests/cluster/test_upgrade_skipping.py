@@ -37,6 +37,11 @@ class From04(test_rollback.Case):
         self.use_old_commands(node)
         self.expect_rollback(node)
 
+        replace(node, TODAY)
+        self.assertNotIn("but not to 0.4", node.log())
+        node.call(*NEW_COMMAND)
+        harness.wait_until("the node warns", lambda: "but not to 0.4" in node.log())
+
     def test_a_shard_of_upgraded_nodes_follows_the_version_of_the_cluster(self):
         *upgraded, last = self.start_old(4)
         self.cluster.run("MOVE", 0, self.cluster.add_shard(*upgraded))
@@ -45,6 +50,7 @@ class From04(test_rollback.Case):
             replace(node, TODAY)
         self.use_old_commands(last)
         self.assertRaisesRegex(ReplyError, "kvctl upgrade finalize", upgraded[0].call, *NEW_COMMAND, timeout=60)
+        self.assertNotRegex(upgraded[0].log(), "rollback to release 0.[^4]")
         self.expect_rollback(last)
 
     def test_a_member_that_died_before_the_upgrade_can_be_removed_without_finalizing(self):
