@@ -117,8 +117,13 @@ enum err source_live_open(struct source_set *set, const struct cut_shard *shard,
     char ignored[ERR_MESSAGE_SIZE];
     struct source *saved = NULL;
     const bool has_point = point.revision != 0 || point.wall_ms != 0;
-    const enum err err = has_point ? source_set_open_saved(set, shard, point, &saved, message)
-                                   : open_newest(set, shard, &saved, message);
+    enum err err = has_point ? source_set_open_saved(set, shard, point, &saved, message)
+                             : open_newest(set, shard, &saved, message);
+    /* The file of a sharded backup opens for any later revision. */
+    if (err == OK && revision_index(point.revision) > saved->last_index) {
+        saved->close(saved);
+        err = err_say(ERR_NOT_FOUND, message, "its log ends before that point");
+    }
     if (err == OK) *source = create(set->ctl, shard, *saved, saved);
     if (err != ERR_NOT_FOUND || !has_point || open_newest(set, shard, &saved, ignored) != OK)
         return err;

@@ -26,6 +26,7 @@ struct scan {
     uint64_t position;
     struct record record; /* At first, only the index and the stamp of the snapshot. */
     uint64_t wall_ms;
+    bool is_current; /* source.last_index is that of the running cluster. */
 };
 
 /* Starts at the snapshot for shard @at's point, or at an earlier one if that is after @from_ms. */
@@ -114,8 +115,22 @@ static bool is_beyond(const struct scan *scan, struct source_point point)
 static uint64_t end_time(const struct source_set *set, uint32_t at, const struct scan *scan)
 {
     if (set->input != NULL && scan->record.index == set->cut.shards[at].index) return UINT64_MAX;
+    if (scan->is_current && scan->record.index == scan->source->last_index) return UINT64_MAX;
     const uint64_t idle_ms = source_archive_current_ms(scan->source);
     return idle_ms > scan->wall_ms ? idle_ms : scan->wall_ms;
+}
+
+/* Continues into the running cluster's log, if there is one. An idle shard would otherwise seem to lack steps, and the
+ * point would move back past writes that precede it. */
+static enum err next_live_record(const struct source_set *set, uint32_t at, struct scan *scan,
+                                 char *message)
+{
+    const enum err err = next_record(scan, message);
+    if (err != ERR_MORE || !set->options.is_live || scan->is_current ||
+        end_time(set, at, scan) == UINT64_MAX)
+        return err;
+    scan->is_current = scan->source->refresh(scan->source, message) == OK;
+    return scan->is_current && next_record(scan, message) == OK ? OK : ERR_MORE;
 }
 
 static enum err read_steps(struct aligner *aligner, uint32_t at, char *message)
@@ -131,7 +146,7 @@ static enum err read_steps(struct aligner *aligner, uint32_t at, char *message)
     log->begin_ms = scan.wall_ms;
     log->revision = point.revision;
     while (err == OK && (log->limit == 0 || scan.wall_ms <= aligner->last_ms + MARGIN_MS)) {
-        err = next_record(&scan, message);
+        err = next_live_record(set, at, &scan, message);
         if (err != OK) break;
         if (log->limit == 0 && is_beyond(&scan, point)) {
             log->limit = scan.record.index;
