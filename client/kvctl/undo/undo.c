@@ -66,6 +66,7 @@ static bool open_target(struct undo *undo)
     if (!ctl_import_connect(import) || !target_open(target)) return false;
     undo->mirror.encoder.version = target->version;
     undo->run.start_ms = target_now_ms(target);
+    if (!undo_check(undo, undo_log_await_replicas(undo))) return false;
     const struct resp_node *marker = target_call(target, ctl_import_state_database(import),
                                                  TARGET_COMMAND("GET", slice_text(import->name)));
     undo->is_resumed = undo_run_decode(marker->text, &run) &&
@@ -153,6 +154,7 @@ static bool make_plan(struct undo *undo)
                           TARGET_COMMAND("EXISTS", undo->argument));
     enum err err = target_is_ok(target) ? undo_source_load(undo) : ERR_CLOSED;
     if (err == OK) err = check_mistake(undo);
+    if (err == OK) err = undo_log_await_replicas(undo);
     if (!undo_check(undo, err)) return false;
 
     undo_copy_compare(undo);
@@ -179,7 +181,7 @@ static void apply_plan(struct undo *undo, uint64_t total)
 {
     begin_writing(undo);
     undo_write(undo, total);
-    undo_copy_verify(undo, total);
+    if (undo_check(undo, undo_log_await_replicas(undo))) undo_copy_verify(undo, total);
     undo_copy_check_saved(undo);
     if (!undo->is_rejected && undo_report_count(undo).counts[UNDO_KEEPS] == 0)
         write_marker(undo, true);

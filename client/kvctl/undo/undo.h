@@ -168,6 +168,7 @@ struct undo {
     bool has_values;        /* A key of the plan existed without a conflict when it was compared. */
     bool has_written;       /* This command has changed a key. */
     bool is_rejected;       /* Nothing is written, because of conflicts. */
+    int64_t stale_ms;       /* For target_await_replica(), during the verification. */
     struct buf batch;       /* The writes of the current transaction (undo_write.c). */
     struct buf name;        /* For undo_conflicts_saved_name(). */
 };

@@ -272,10 +272,9 @@ void undo_copy_check_saved(struct undo *undo)
 
 /* ---- verifying ------------------------------------------------------------------------------- */
 
-static void verify_key(void *context, const struct verifier_key *read)
+/* Returns true, and counts the key, if it has its old state or a client has changed it. */
+static bool accept_key(struct undo *undo, const struct verifier_key *read)
 {
-    struct undo *undo = context;
-    struct copy *copy = &undo->mirror.copy;
     const uint32_t database = (uint32_t)read->database;
     const struct undo_key *key = undo_plan_find(undo, database, read->key);
     struct rdb_entry entry;
@@ -283,14 +282,32 @@ static void verify_key(void *context, const struct verifier_key *read)
     /* The TTL of a lock began only when its batch was executed. */
     if (old != NULL && key->is_lock && read->copy.expiry_ms > entry.expiry_ms)
         entry.expiry_ms = read->copy.expiry_ms;
-    if (verifier_match(&copy->verifier, read, old, NULL) != CTL_MATCH_DIFFERENT) {
+    if (verifier_match(&undo->mirror.copy.verifier, read, old, NULL) != CTL_MATCH_DIFFERENT) {
         undo->import->verified_count++;
-    } else if (key->change_count > 1 || (undo_copy_catch_up(undo) && key->change_count > 1)) {
-        undo->import->changed_count++; /* The first change is that of the undo. */
-    } else if (undo_copy_is_ok(undo) &&
-               (verifier_exists(read) || !room_count_evicted(&copy->room, database))) {
-        verifier_report(undo->import, read, ++copy->difference_count);
+        return true;
     }
+
+    /* The first change is that of the undo. */
+    const bool is_changed = key->change_count > 1 ||
+                            (undo_copy_catch_up(undo) && key->change_count > 1);
+    undo->import->changed_count += is_changed;
+    return is_changed;
+}
+
+/* A transaction across shards is acknowledged before all its writes are in the logs, so a local read can miss it. */
+static void verify_key(void *context, const struct verifier_key *first_read)
+{
+    struct undo *undo = context;
+    struct copy *copy = &undo->mirror.copy;
+    struct verifier_key read = *first_read;
+    do {
+        if (accept_key(undo, &read)) return;
+    } while (target_await_replica(&undo->mirror.target, &undo->stale_ms) &&
+             verifier_read(&copy->verifier, &read, 1));
+
+    if (undo_copy_is_ok(undo) &&
+        (verifier_exists(&read) || !room_count_evicted(&copy->room, (uint32_t)read.database)))
+        verifier_report(undo->import, &read, ++copy->difference_count);
 }
 
 void undo_copy_verify(struct undo *undo, uint64_t total)

@@ -204,13 +204,53 @@ static enum err list_patiently(struct undo *undo)
     return err;
 }
 
-enum err undo_log_mark_start(struct undo *undo)
+static enum err take_cut(struct undo *undo, struct cut *cut)
 {
     enum err err = OK;
     for (int64_t deadline_ms = 0;
-         err == OK &&
-         (err = source_live_shards(undo->import->ctl, &undo->start, undo->message)) != OK;)
+         err == OK && (err = source_live_shards(undo->import->ctl, cut, undo->message)) != OK;)
         err = await_retry(undo, NULL, err, &deadline_ms);
+    return err;
+}
+
+enum err undo_log_mark_start(struct undo *undo)
+{
+    return take_cut(undo, &undo->start);
+}
+
+/* A node that replies with an error has no usable replica of the shard, and forwards its reads. */
+static bool is_replica_behind(struct undo *undo, const struct cut_shard *shard)
+{
+    const struct resp_node *reply = target_try(
+        &undo->mirror.target, ctl_import_state_database(undo->import),
+        TARGET_COMMAND("KV.BACKUP", slice_text("LOG"), TARGET_NUMBER(shard->index + 1),
+                       slice_text("SHARD"), TARGET_NUMBER(shard->id)));
+    for (uint32_t i = 1; i + 1 < reply->span; i += 2) {
+        if (slice_equal(reply[i].text, slice_text("applied")))
+            return (uint64_t)reply[i + 1].integer < shard->index;
+    }
+    return false;
+}
+
+enum err undo_log_await_replicas(struct undo *undo)
+{
+    struct target *target = &undo->mirror.target;
+    struct cut cut;
+    if (!target->may_be_stale || !target_is_ok(target)) return OK;
+
+    const enum err err = take_cut(undo, &cut);
+    const int64_t deadline_ms = ctl_now_ms() + undo->import->timeout_ms;
+    /* Without shards, kvctl is connected to the leader. */
+    for (uint32_t at = 0; err == OK && cut.count > 1 && at < cut.count; at++) {
+        while (target_is_ok(target) && is_replica_behind(undo, &cut.shards[at])) {
+            if (ctl_now_ms() > deadline_ms)
+                return err_say(ERR_AGAIN, undo->message,
+                               "%s lags behind the leader of shard %u, so its reads may be stale; "
+                               "check kvctl doctor, and run the command again",
+                               target->url.address, cut.shards[at].id);
+            ctl_sleep_ms(RETRY_MS);
+        }
+    }
     return err;
 }
 

@@ -6,6 +6,8 @@
 
 /* Sets undo.start. */
 enum err undo_log_mark_start(struct undo *undo);
+/* With `reads = local`: waits until the node whose keys kvctl reads has applied all acknowledged writes. */
+enum err undo_log_await_replicas(struct undo *undo);
 /* Loads the newest snapshot of each shard of the cluster and of undo.set. */
 enum err undo_log_open(struct undo *undo);
 void undo_log_close(struct undo *undo);
