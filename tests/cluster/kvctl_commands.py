@@ -243,10 +243,14 @@ CHANGING = [
         variant="to Redis for a cutover"),
 
     Row("undo flush --overwrite --yes", FIRST_BATCH, (data, flush), has_data),
+    # use_keys() spares the named key: after a write to it, the same command line asks to undo that write.
     Row("undo key data:1099 --yes", FIRST_BATCH, (data, deletion), has_data),
     Row("undo commit {commit} --overwrite --yes", FIRST_BATCH, (data, deletion, note_commit), has_data),
     Row("undo since {time} --prefix data: --yes", FIRST_BATCH, (data, note_time, deletion), has_data),
     Row("undo since {time} --prefix data: --source {dir}/backup --overwrite --yes", FIRST_BATCH,
         (shard, split, data, backup, note_time, deletion), has_data, variant="from a backup"),
     Row("undo since {time} --prefix data: --yes", None, (note_time, rename), variant="after a rename"),
+    Row("undo since {time} --prefix data: --source {dir}/backup --save-conflicts data:saved: --yes", FIRST_BATCH,
+        (data, call("SET", "cart", "only copy"), backup, note_time, deletion, call("RENAME", "cart", "data:cart")),
+        replies(b"only copy", "GET", "data:saved:data:cart"), variant="that saves a value"),
 ]

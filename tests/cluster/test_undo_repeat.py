@@ -8,6 +8,7 @@ import harness
 from clockio import Clock
 from harness import SMALL, Cluster, wait_until
 from importing import REFUSED, content, run
+from mirroring import Background
 from sharding import PATIENT, ShardedCluster
 from undoing import UndoTest, now, start_kvctl
 
@@ -76,6 +77,23 @@ class FromNodes(UndoTest):
         later = self.write_later()
         self.since(start, "--overwrite")
         self.assertEqual(content(self.client), later)
+
+    def test_a_repetition_keeps_the_saved_values(self):
+        self.send(("SELECT", 1), ("SET", "cart", "only copy"))
+        start = now(self.client)
+        self.send(("MOVE", "cart", 0), ("SELECT", 0))
+        for choice in (), (), ("--overwrite",):
+            self.since(start, "--db", 0, "--save-conflicts", "saved:", *choice)
+            self.assertEqual(self.client.call("MGET", "cart", "saved:cart"), [None, b"only copy"])
+
+    def test_a_repeated_undo_commit_keeps_a_later_flush(self):
+        for mistake in ("DEL", "order:1", "order:2"), ("FLUSHDB",):
+            self.send(("MSET", "order:1", "good", "order:2", "good"), mistake)
+            words = "commit", self.commit(self.cluster, "order:1"), "--overwrite", *self.source
+            self.undo(self.cluster, *words)
+            self.send(("FLUSHDB",), ("SET", "order:1", "paid"))
+            self.undo(self.cluster, *words)
+            self.assertEqual(self.client.call("MGET", "order:1", "order:2"), [b"paid", None])
 
     def test_a_run_that_changed_nothing_counts(self):
         start = now(self.client)
@@ -156,6 +174,19 @@ class Shards(FromNodes):
     def make_cluster(self):
         return ShardedCluster(1, shards=3, split=[0], **PATIENT)
 
+    def test_an_idle_shard_does_not_move_the_time_back(self):
+        """A transaction that changes nothing logs no decision, which looks as if its coordinator's log were cut off."""
+        archive = f"file://{self.cluster.directory}/archive"
+        Background(self, self.cluster, "backup", "stream", archive)
+        wait_until("the archive has a cut", lambda: self.cluster.kvctl("backup", "verify", archive).returncode == 0, 60)
+        for self.source in ("--source", archive), FromBackup.make_source(self):
+            for _ in range(2):
+                self.send(*(("DEL", "absent", f"absent:{i}") for i in range(4)), *(("INCR", f"count:{i}") for i in range(6)))
+                start, before = now(self.client), content(self.client)
+                self.send(("DEL", "order:1"))
+                self.since(start)
+                self.assertEqual(content(self.client), before)
+
     def test_a_repetition_after_slots_have_moved(self):
         start = now(self.client)
         self.send(("DEL", "order:1", "order:2"))
@@ -164,6 +195,20 @@ class Shards(FromNodes):
         later = self.write_later()
         self.assertEqual(self.since(start, "--overwrite")["source"], "backup")
         self.assertEqual(content(self.client), later)
+
+
+class LocalReads(UndoTest):
+    def test_an_undo_waits_for_the_replica_that_it_reads(self):
+        """kvctl reads from the leader of shard 0, which learns of a commit in shard 1 only with the next heartbeat."""
+        with ShardedCluster(3, shards=2, split=[0], reads="local", heartbeat=1000, **PATIENT) as cluster:
+            for shard, node in enumerate(cluster.nodes[:2]):
+                words = "leader", "transfer", node.name, "--shard", str(shard)
+                wait_until("the node leads", lambda words=words: cluster.kvctl(*words, timeout=60).returncode == 0, 60)
+            for key in range(6):
+                for value in "good", "bad":
+                    cluster.nodes[1].call("SET", key, value, timeout=60)
+                result = self.undo(cluster, "key", key)
+                self.assertEqual((result["restored"], result["verified"]), (1, 1))
 
 
 class Clocks(UndoTest):

@@ -184,14 +184,17 @@ static void count_change(struct undo *undo, uint32_t at, const struct txn_part *
 static void note_flush(struct undo *undo, uint32_t at, const struct txn_part *part)
 {
     const uint32_t emptied = part->flushed | part->swapped;
+    /* Such a mistake has ended for good, so a flush is a client's write like any other. */
+    const bool has_ended = undo->kind == UNDO_SINCE ||
+                           (undo->kind == UNDO_COMMIT && undo->was_completed);
     const bool is_second_flush = part->swapped == 0 && undo_find_is_flush(undo) &&
-                                 !undo->is_planned;
+                                 !undo->is_planned && !has_ended;
     for (struct undo_walk walk = {0}; undo_plan_next(undo, &walk);) {
         if ((emptied >> walk.database & 1) == 0 ||
             !txn_reader_owns(&undo->shards[at]->reader, walk.database, walk.name) ||
             !follows_mistake(undo, at, part, walk.key))
             continue;
-        walk.key->is_undone &= undo->kind == UNDO_SINCE; /* Its mistake has ended for good. */
+        walk.key->is_undone &= has_ended;
         /* It does not change a key that the first flush has removed. */
         if (!is_second_flush || walk.key->revision != 0) count_change(undo, at, part, walk.key);
     }

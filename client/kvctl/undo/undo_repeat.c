@@ -172,6 +172,9 @@ void undo_repeat_classify(struct undo *undo, uint32_t database, struct slice nam
         undo_plan_mark_changed(undo, key);
     if (!undo_compares_states(undo) || !undo_has_run_before(undo)) return;
 
+    /* A key that the undo has created is a saved value, and may be the only copy. */
+    if (key->is_new && key->change_count > 0 && !key->is_changed) key->state = UNDO_SAME;
+
     /* An interrupted undo has probably not reached an absent key yet. */
     const bool lacks_later_log = undo->gap_end_ms >= undo->run.start_ms;
     if (lacks_later_log && !key->is_changed &&
