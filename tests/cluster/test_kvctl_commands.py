@@ -14,7 +14,7 @@ from pathlib import Path
 import harness
 from harness import TOP, wait_until
 from importing import DONE, REFUSED
-from kvctl_commands import CHANGING, FILE_SIZE_LIMIT, READ_ONLY
+from kvctl_commands import CHANGING, FILE_SIZE_LIMIT, READ_ONLY, Row
 from kvctl_world import PATIENCE, LostWrites, World
 from test_upgrade_0_5 import RELEASE_0_5, build_release
 
@@ -144,6 +144,10 @@ class Oracle(unittest.TestCase):
                                (refused, "undo since after a rename"), (refused, "import from an empty Redis")):
             with self.subTest(name), self.assertRaises(LostWrites), open(os.devnull, "w") as null, contextlib.redirect_stdout(null):
                 scenario(rows[name], RELEASE_0_5)
+
+    def test_it_finds_evicted_keys(self):
+        with self.assertRaises(LostWrites), open(os.devnull, "w") as null, contextlib.redirect_stdout(null):
+            repeated(Row("database set 0 --max-bytes 512 --yes", ""))
 
 
 generate_tests()
