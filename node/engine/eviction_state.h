@@ -32,6 +32,15 @@ struct eviction_cursor {
     uint64_t miss_count; /* Consecutive samples that must never be evicted. */
 };
 
+/* The last time that this leader evicted keys because the index limit had dropped, not because the data had grown. */
+struct eviction_drop {
+    uint64_t began_ms;
+    uint64_t index_size; /* Before the first of those keys was evicted. */
+    uint64_t key_count;
+    uint64_t node_id; /* The member with that limit. */
+    bool is_running;
+};
+
 /* Zero-initialized. Arrays and bit masks are indexed by stored database. */
 struct eviction {
     bool is_enabled;        /* A budget or a policy is set, or is being set. */
@@ -47,6 +56,9 @@ struct eviction {
     struct eviction_limit limits[EVICTION_LIMITS];
     struct eviction_cursor cursors[SPACE_DATABASES];
     uint64_t evicted_count;
+    uint64_t
+        fitted_max; /* The index limit when this leader last found the index within it; 0: never. */
+    struct eviction_drop drop;
 };
 
 /* Leader: true if eviction can make room in the key index. Writes then wait instead of being rejected. */

@@ -25,6 +25,7 @@
 #define SLOW_KEPT_MS 60000u
 #define STALLS 3u
 #define DAMAGE_KEPT_MS 86400000u
+#define DROP_KEPT_MS 3600000u
 #define INDEX_PERCENT 80u
 #define INDEX_OPEN_PERCENT 75u
 #define CERTIFICATE_CRITICAL_S 86400u
@@ -246,6 +247,23 @@ static void check_index(struct core *core)
         percent, text);
 }
 
+static void check_index_drop(struct core *core)
+{
+    const struct eviction_drop *drop = &core->shard->eviction.drop;
+    const uint64_t limit = memory_index_limit(core->shard);
+    const uint64_t age_ms = core->now_ms - drop->began_ms;
+    char sizes[2][FINDING_SIZE_TEXT];
+    if (drop->key_count == 0 || limit >= drop->index_size || age_ms >= DROP_KEPT_MS) return;
+    doctor_observe(
+        core, DOCTOR_INDEX_LIMIT_DROPPED, FINDING_WARNING, "", age_ms,
+        "Unless that was intended, raise that member's memory-limit, max-index-memory or "
+        "container limit. Evicted keys can be imported from a backup.",
+        "%" PRIu64
+        " keys were evicted so far, because the key index took %s and %s now allows only %s.",
+        drop->key_count, finding_size_text(drop->index_size, sizes[0]),
+        peers_name(core->peers, drop->node_id), finding_size_text(limit, sizes[1]));
+}
+
 static void check_search(struct core *core)
 {
     const struct indexer_index *index = indexer_find_stalled(core);
@@ -394,6 +412,7 @@ void doctor_check_self(struct core *core)
     check_corruption(core);
     check_past_corruption(core);
     check_index(core);
+    check_index_drop(core);
     check_search(core);
     check_budgets(core);
     check_listeners(core);

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 
 import faultio
 import harness
@@ -118,6 +119,34 @@ class Members(Case):
                 wait_until("the leader knows", lambda: "disk_slow" in str(first.call("KV.DOCTOR")), 60)
                 self.assertIn(("harmful", "unhealthy_quorum"), self.problems(cluster, "member remove node2", 1))
                 self.assertNotIn("confirmation", self.kvctl(cluster, "member remove node3 --dry-run"))
+
+
+class Restarts(Case):
+    def test_doctor_names_a_voter_that_returns_with_less_memory(self):
+        with Cluster(3, memory_limit="512mb") as cluster:
+            leader, small = cluster.leader(), cluster.followers()[0]
+            leader.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", timeout=30)
+            fill_index(leader, 45_000)
+            small.terminate()
+            small.start({"memory-limit": "128mb"})
+            wait_until("doctor reports it", lambda: f"{small.name} now allows only 40.0 MiB" in str(leader.call("KV.DOCTOR")), 60)
+            small.call("CONFIG", "SET", "memory-limit", "512mb")
+            wait_until("the finding ends", lambda: "index_limit_dropped" not in str(leader.call("KV.DOCTOR")), 60)
+
+    def test_doctor_counts_the_keys_that_a_restarted_leader_evicts(self):
+        with ShardedCluster(1, shards=2, max_index_memory="4mb") as cluster:
+            node = cluster.nodes[0]
+            cluster.run("MOVE", 0, 1)
+            node.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", timeout=30)
+            fill_index(node, 2 * LONG_KEYS)
+            self.assertNotIn("index_limit_dropped", str(node.call("KV.DOCTOR")))
+            node.terminate()
+            node.start({"max-index-memory": "2mb"}).wait_serving()
+
+            def is_reported():
+                count = re.search(rb"evicted_keys:(\d+)", node.call("INFO", "stats"))[1].decode()
+                return f"Shard 1: {count} keys were evicted" in str(node.call("KV.DOCTOR"))
+            wait_until("doctor reports it", is_reported, 60)
 
 
 class Budgets(Case):

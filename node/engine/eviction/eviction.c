@@ -19,6 +19,8 @@
 /* Writes wait when they exceed a limit by 1/16, including the writes in flight. */
 #define SLACK_DIVISOR 16u
 #define SLACK_SIZE_MIN (64u * KIB)
+/* A new leader may inherit an excess that writes have caused, but not one of 1/8. */
+#define DROP_DIVISOR 8u
 #define ARGUMENT_MEMORY 48u /* Estimated index memory that a write adds per argument. */
 #define ALL_DATABASES ((1u << SPACE_DATABASES) - 1)
 
@@ -345,6 +347,33 @@ static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
     return rounds;
 }
 
+/* Like evict_for(). No plan check precedes a restart with less memory, so this records its cost for doctor. */
+static uint32_t evict_for_index(struct shard *shard, uint32_t rounds_max)
+{
+    struct eviction *eviction = &shard->eviction;
+    struct eviction_drop *drop = &eviction->drop;
+    const struct eviction_limit *limit = &eviction->limits[EVICTION_INDEX];
+    const bool may_be_lower = eviction->fitted_max == 0 || limit->max < eviction->fitted_max;
+    if (!drop->is_running && may_be_lower && can_evict(shard, EVICTION_INDEX) &&
+        limit->used > limit->max + limit->max / DROP_DIVISOR) {
+        const bool is_own = memory_index_limit(shard) < shard->memory.index_size_max;
+        *drop = (struct eviction_drop){.began_ms = shard->core->now_ms,
+                                       .index_size = limit->used,
+                                       .node_id = is_own ? shard->peers->self.node_id
+                                                         : shard->memory.least_id,
+                                       .is_running = true};
+    }
+
+    const uint64_t evicted_count = eviction->evicted_count;
+    const uint32_t rounds = evict_for(shard, EVICTION_INDEX, rounds_max);
+    if (drop->is_running) drop->key_count += eviction->evicted_count - evicted_count;
+    if (!is_exceeded(limit)) {
+        eviction->fitted_max = limit->max;
+        drop->is_running = false;
+    }
+    return rounds;
+}
+
 bool eviction_is_due(const struct shard *shard)
 {
     const struct eviction *eviction = &shard->eviction;
@@ -367,7 +396,7 @@ NOINLINE void eviction_turn(struct shard *shard)
     for (uint32_t i = 0; i < SPACE_DATABASES; i++)
         rounds += evict_for(shard, (first + i) % SPACE_DATABASES, SLICE_ROUNDS * 3 / 4 - rounds);
     rounds += evict_for(shard, EVICTION_CLUSTER, SLICE_ROUNDS * 7 / 8 - rounds);
-    rounds += evict_for(shard, EVICTION_INDEX, SLICE_ROUNDS - rounds);
+    rounds += evict_for_index(shard, SLICE_ROUNDS - rounds);
     store_changes(shard->store)->is_due |= eviction->awaits_indexer;
     /* Without progress, the writes keep waiting until the next tick or applied entry. */
     if (rounds > 0 && eviction->batch <= shard->batches.retired_number &&
