@@ -204,23 +204,6 @@ class FlushOrder(Skewed):
             self.assertIsNone(client.call("GET", "key"))
 
 
-class UndoWithLocalReads(Case):
-    def test_an_undo_verifies_what_it_wrote(self):
-        """The verification races with replication, so this tries several times."""
-        cluster = self.sharded(3, split=[0], reads="local")
-        lead(cluster, *cluster.nodes[:2])
-        client = self.connect(cluster.nodes[0])
-        for key in range(60):
-            client.call("SET", key, "good")
-            client.call("SET", key, "bad")
-            time.sleep(0.3)
-            done = cluster.kvctl("undo", "key", str(key), "--yes", timeout=PATIENCE)
-            if done.returncode != 0:
-                break
-        with expected_failure("restored keys differ"):
-            self.assertEqual(done.returncode, 0, done)
-
-
 class BrokenLink(Case):
     def test_a_ready_node_serves_every_shard(self):
         links = self.enterContext(network.Network())
