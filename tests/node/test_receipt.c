@@ -3,7 +3,8 @@
 
 #include "tests/node/trio.h"
 
-#define NEWER(is_newer, note) "*2\r\n:" #is_newer "\r\n:" #note "\r\n"
+#define NEWER(is_newer, note) "*3\r\n:" #is_newer "\r\n:" #note "\r\n:0\r\n"
+#define DELETED(note) "*3\r\n:0\r\n:" #note "\r\n:1\r\n"
 
 static void say_ok(struct fixture *f, const char *line)
 {
@@ -41,10 +42,26 @@ TEST(receipt, survives_a_restart_and_a_flush_that_leaves_keys)
     fixture_stop(&f);
     fixture_start(&f);
     fixture_run(&f, 2000);
-    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), NEWER(0, 7));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), DELETED(7));
 
     say_ok(&f, "FLUSHALL");
-    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), NEWER(0, -1));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), DELETED(-1));
+    fixture_close(&f);
+}
+
+TEST(receipt, a_later_deletion_or_swap_shows)
+{
+    struct fixture f;
+    fixture_open(&f);
+    say_ok(&f, "MSET early v late v swapped v");
+    EXPECT_TEXT(fixture_say(&f, "DEL early"), ":1\r\n");
+    say_ok(&f, "KV.RECEIPT PREPARE 1");
+    say_ok(&f, "KV.RECEIPT COMMIT 1 7");
+    EXPECT_TEXT(fixture_say(&f, "DEL late"), ":1\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER early 1"), NEWER(0, 7));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER late 1"), DELETED(7));
+    say_ok(&f, "SWAPDB 0 1");
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER swapped 1"), DELETED(7));
     fixture_close(&f);
 }
 
@@ -53,13 +70,13 @@ TEST(receipt, the_oldest_one_makes_room)
     struct fixture f;
     char line[64];
     fixture_open(&f);
-    for (int id = 0; id <= 256; id++) {
+    for (int id = 0; id <= 1024; id++) {
         (void)snprintf(line, sizeof line, "KV.RECEIPT PREPARE %d", id);
         say_ok(&f, line);
         (void)snprintf(line, sizeof line, "KV.RECEIPT COMMIT %d 7", id);
         say_ok(&f, line);
     }
-    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 0"), NEWER(0, -1));
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 0"), DELETED(-1));
     EXPECT_TEXT(fixture_say(&f, "KV.NEWER k 1"), NEWER(0, 7));
     fixture_close(&f);
 }

@@ -7,9 +7,12 @@
  *   u64 id, u64 committed log index or 0, u64 prepared log index, u64 note */
 #include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
+#include "storage/store_past.h"
 
 #define RECEIPT_SIZE 32u
-#define RECEIPTS_MAX 256u
+#define RECEIPTS_MAX 1024u
 
 struct receipt {
     uint64_t id, committed_index, prepared_index, note;
@@ -82,6 +85,18 @@ void cmd_kv_receipt(struct eval *eval)
     eval_ok(eval);
 }
 
+/* Whether an absent @key may have existed at @revision or since. */
+static bool may_have_lost(struct eval *eval, struct slice key, uint64_t revision)
+{
+    const struct shard *shard = eval->shard;
+    const uint16_t space = eval_space(eval, key);
+    const struct batch_hit hit = batches_find(&shard->batches, space, key);
+    return hit.is_in_flight || hit.is_hidden || view_find(shard, space, key, true).exists ||
+           store_may_have_deleted(shard->store, space, key, revision) ||
+           store_swap_revision(shard->store, space_database(space)) > revision ||
+           ownership_revisions(shard, eval->selected, eval->database, key).floor > revision;
+}
+
 void cmd_kv_newer(struct eval *eval)
 {
     struct item item;
@@ -92,9 +107,11 @@ void cmd_kv_newer(struct eval *eval)
 
     /* A change that is not applied yet has no revision, and follows every receipt. */
     item = eval_peek(eval, eval->args[1]);
-    const bool is_older = item.revision != 0 &&
-                          item.revision <= revision_of(receipt.committed_index, UINT16_MAX);
-    resp_put_array(eval->out, 2);
+    const uint64_t revision = revision_of(receipt.committed_index, UINT16_MAX);
+    const bool is_older = item.revision != 0 && item.revision <= revision;
+    resp_put_array(eval->out, 3);
     resp_put_int(eval->out, item.exists && !is_older);
     resp_put_int(eval->out, receipt.committed_index != 0 ? (int64_t)receipt.note : -1);
+    resp_put_int(eval->out, !item.exists && (receipt.committed_index == 0 ||
+                                             may_have_lost(eval, eval->args[1], revision)));
 }
