@@ -1,6 +1,7 @@
 /* Fingerprints tell a client's write from expiry. */
 #include "client/kvctl/copy/fingerprint.h"
 
+#include "client/kvctl/copy/inventory.h"
 #include "tests/test.h"
 
 #define EARLY_MS 1000u
@@ -41,20 +42,36 @@ TEST(fingerprint, an_expired_field_hides_no_change_to_the_others)
     EXPECT_FALSE(fingerprint_matches(written, hash_of("w", 0, 0), DUE_MS));
 }
 
-TEST(fingerprint, a_summary_allows_only_for_expiry)
+/* Compares two inventories that also have a key which expires early, and is gone from the second. */
+static bool is_intact(struct fingerprint written, struct fingerprint found, uint64_t now_ms)
 {
-    struct fingerprint_table table = {0};
-    const struct fingerprint_id id = fingerprint_id_of(0, slice_text("k"));
-    fingerprint_set(&table, id, hash_of("v", DUE_MS, 0));
-    const uint64_t summary = fingerprint_summary(&table);
+    struct inventory before = {0};
+    struct inventory after = {0};
+    inventory_add(&before, (struct fingerprint_id){0, 1}, hash_of("v", EARLY_MS, 0));
+    inventory_add(&before, (struct fingerprint_id){0, 2}, written);
+    if (found.stable != FINGERPRINT_ABSENT)
+        inventory_add(&after, (struct fingerprint_id){0, 2}, found);
+    return inventory_matches(&before, &after, now_ms);
+}
 
-    fingerprint_set(&table, id, absent);
-    EXPECT_TRUE(fingerprint_matches_summary(&table, summary));
-    fingerprint_set(&table, id, hash_of("v", 2 * DUE_MS, 0));
-    EXPECT_FALSE(fingerprint_matches_summary(&table, summary));
-    fingerprint_set(&table, id, hash_of("v", 0, 0));
-    EXPECT_FALSE(fingerprint_matches_summary(&table, summary));
-    fingerprint_close(&table);
+TEST(fingerprint, an_inventory_allows_only_for_expiry)
+{
+    const struct fingerprint written = hash_of("v", DUE_MS, 0);
+    EXPECT_TRUE(is_intact(written, written, EARLY_MS));
+    EXPECT_TRUE(is_intact(written, absent, DUE_MS));
+    EXPECT_FALSE(is_intact(written, absent, EARLY_MS));
+    EXPECT_FALSE(is_intact(written, hash_of("w", DUE_MS, 0), EARLY_MS));
+    EXPECT_FALSE(is_intact(written, hash_of("v", DUE_MS - 1000, 0), EARLY_MS));
+    EXPECT_FALSE(is_intact(written, hash_of("v", 2 * DUE_MS, 0), DUE_MS));
+    EXPECT_FALSE(is_intact(written, hash_of("v", 0, 0), DUE_MS));
+}
+
+TEST(fingerprint, an_inventory_follows_a_hash_whose_field_expires)
+{
+    const struct fingerprint written = hash_of("v", 0, DUE_MS);
+    EXPECT_TRUE(is_intact(written, hash_of("v", 0, 0), DUE_MS));
+    EXPECT_FALSE(is_intact(written, hash_of("v", 0, 0), EARLY_MS));
+    EXPECT_FALSE(is_intact(written, absent, DUE_MS));
 }
 
 TEST(fingerprint, the_last_stored_record_counts)
@@ -64,11 +81,12 @@ TEST(fingerprint, the_last_stored_record_counts)
                                  "\7\0\0\0\0\0\0\0"
                                  "\4\0\0\0"
                                  "\5\0\0\0"
-                                 "\6\0\0\0";
+                                 "\6\0\0\0"
+                                 "\10\0\0\0";
     const struct fingerprint_id id = {3, 1};
     struct fingerprint_table table = {0};
     struct buf records = {0};
-    fingerprint_encode(&records, id, (struct fingerprint){7, 4, 5, 6});
+    fingerprint_encode(&records, id, (struct fingerprint){7, 4, 5, 6, 8});
     EXPECT_TRUE(slice_equal(buf_slice(&records), slice_of(stored, sizeof stored - 1)));
     EXPECT_TRUE(fingerprint_decode(&table, buf_slice(&records)));
     EXPECT_EQ(fingerprint_get(&table, id).due_s, 5);

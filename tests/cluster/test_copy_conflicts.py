@@ -222,7 +222,7 @@ class Source(WithRedis):
             self.catch_up(follower, self.theirs, self.ours)
         follower.kill()
         log = self.ours.call("LRANGE", *self.ours.call("KEYS", MARKER + b"*:0"), 0, -1)
-        self.assertLess(sum(map(len, log)), 29 * 8000)
+        self.assertLess(sum(map(len, log)), 33 * 8000)
 
         self.theirs.call("MSET", "quiet", "new", 1, "new")
         self.ctl("import", self.url, "--no-follow")
@@ -291,12 +291,15 @@ class Permissions(Conflicts):
                 client.call(*command)
 
 
-class Standby(Conflicts):
+class WithStandby(Conflicts):
     def setUp(self):
         super().setUp()
-        self.standby, self.theirs = self.new_cluster(cluster_token="standby")
+        self.standby, self.theirs = self.new_standby()
         run(self.ours, DATA)
         self.start_archiver()
+
+    def new_standby(self):
+        return self.new_cluster(cluster_token="standby")
 
     def start_archiver(self):
         self.archive = f"file://{harness.work_directory('archive')}"
@@ -325,6 +328,8 @@ class Standby(Conflicts):
             self.assertEqual("conflict", self.start(*options).result(REFUSED)["error"]["code"])
         self.assertEqual(expected, data_of(self.theirs))
 
+
+class Standby(WithStandby):
     def test_a_restarted_follower_is_fenced_by_the_first_write(self):
         self.follow().stop()
         self.follow().kill()

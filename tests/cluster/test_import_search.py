@@ -301,8 +301,8 @@ class Clusters(MigrationTest):
         self.report(self.source, "backup", "save", self.file)
         self.theirs.call("FT.CREATE", "new", "SCHEMA", "stale", "TAG")
         self.theirs.call("FLUSHDB")
-        for _ in range(2):
-            self.assertEqual((3, 0), self.migrate(self.target, self.file)[0])
+        for options in ((), ("--overwrite",)):
+            self.assertEqual((3, 0), self.migrate(self.target, self.file, *options)[0])
             self.assert_same_indexes()
             self.theirs.call("FT.ALIASDEL", "stays")
 

@@ -3,7 +3,7 @@
 #include <stddef.h>
 
 #include "client/kvctl/backup/cutoff.h"
-#include "client/kvctl/copy/fingerprint.h"
+#include "client/kvctl/copy/inventory.h"
 #include "client/kvctl/timestamp.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -50,9 +50,12 @@ static void check_fingerprints(struct slice records)
 {
     struct fingerprint_table table = {0};
     if (fingerprint_decode(&table, records)) {
-        const uint64_t summary = fingerprint_summary(&table);
+        struct inventory once = {0};
+        struct inventory twice = {0};
+        fingerprint_visit(&table, inventory_add, &once);
         CHECK(fingerprint_decode(&table, records));
-        CHECK(fingerprint_summary(&table) == summary);
+        fingerprint_visit(&table, inventory_add, &twice);
+        CHECK(inventory_matches(&once, &twice, 0));
     }
     CHECK(fingerprint_count(&table) <= records.size / FINGERPRINT_RECORD_SIZE);
     fingerprint_close(&table);

@@ -1,5 +1,6 @@
 #include "client/kvctl/copy/ctl_import.h"
 
+#include <execinfo.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -232,6 +233,17 @@ static void report(const struct ctl_import *import)
     (void)fputc('\n', stdout);
 }
 
+/* This must not allocate. The process exits as if it were killed, so its last transaction is whole. */
+static void report_fatal(const char *event, const char *text, void *const *stack, int depth)
+{
+    const bool lacks_memory = strstr(text, "out of memory") != NULL;
+    (void)fprintf(stderr, "kvctl: %s: %s%s\n", event, text,
+                  lacks_memory ? "; kvctl's memory grows with the number of keys, so give it more "
+                                 "and run the same command again"
+                               : "");
+    if (depth > 0) backtrace_symbols_fd(stack, depth, STDERR_FILENO);
+}
+
 enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
                              void (*run)(struct ctl_import *import, const struct ctl_args *args))
 {
@@ -244,7 +256,9 @@ enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
         .room = {.name = &import.bufs[0], .value = &import.bufs[1], .size_max = VALUE_SIZE_MAX}};
     ctl_progress_begin(&import.progress, ctl, "importing");
     catch_signals(before);
+    check_set_reporter(report_fatal);
     if (ctl_import_parse(&import, args)) run(&import, args);
+    check_set_reporter(NULL);
     ctl_progress_end(&import.progress);
     for (size_t i = 0; i < SIGNAL_COUNT; i++) (void)sigaction(signals[i], &before[i], NULL);
     for (size_t i = 0; i < sizeof import.bufs / sizeof import.bufs[0]; i++)

@@ -115,6 +115,7 @@ void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct 
     if (expiry_ms != 0) digest->volatile_content += hash;
     if (expiry_ms != 0 && (digest->field_due_ms == 0 || expiry_ms < digest->field_due_ms))
         digest->field_due_ms = expiry_ms;
+    if (expiry_ms > digest->field_end_ms) digest->field_end_ms = expiry_ms;
     count_element(digest, type, element);
 }
 

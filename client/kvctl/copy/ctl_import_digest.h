@@ -41,6 +41,7 @@ struct ctl_digest {
     uint64_t volatile_content;          /* the part of that sum for the elements with a TTL */
     uint64_t cached;       /* what the cached cardinality of a HyperLogLog adds to the sums */
     uint64_t field_due_ms; /* the earliest expiry of a field; 0: none */
+    uint64_t field_end_ms; /* the latest one */
     enum key_type type;
     uint64_t count, size; /* of the elements; each adds to the size, even if it is empty */
     const struct ctl_cost_model *model; /* NULL: the cost is not estimated. */

@@ -42,21 +42,24 @@ static bool create(struct ctl_import *import, const struct index_definition *ind
     return false;
 }
 
+static bool may_replace(const struct ctl_import *import, const struct index_definition *index)
+{
+    return import->prunes || index_list_find(&import->indexes, index, NULL);
+}
+
 /* Returns true if the target's index is now a copy of @index. */
 static bool copy_index(struct ctl_import *import, const struct index_definition *index, bool exists)
 {
     char why[CTL_IMPORT_WHY_SIZE];
     const bool is_equal = exists && target_index_matches(import->target, index);
     bool is_copy = true;
-    if (exists && !is_equal && !import->prunes && !index_list_find(&import->indexes, index, NULL)) {
+    if (exists && !is_equal && !may_replace(import, index)) {
         is_copy = target_index_offer(import->target, index);
-    } else if (!is_equal) {
-        if (exists && !guard_may_change_index(import->target->guard, index)) return false;
-        if (!create(import, index, exists)) return false;
+    } else if (!is_equal && !create(import, index, exists)) {
+        return false;
     }
     if (!target_index_add_aliases(import->target, index, why))
         skip(import, index, "an alias of ", why);
-    if (is_copy) guard_adopt_index(import->target->guard, index);
     if (index->has_synonyms)
         skip(import, index, "the synonyms of ",
              "FlashKV has none; list them in queries, as in (car|auto)");
@@ -80,6 +83,28 @@ static void drop_removed(struct ctl_import *import, const struct buf *source,
     }
 }
 
+/* Lists the indexes without a conflict in @allowed. That precedes all changes, because an alias can move. */
+static void check_all(struct ctl_import *import, const struct buf *source,
+                      const struct buf *present, struct buf *allowed)
+{
+    struct target *target = import->target;
+    struct index_definition index;
+    for (struct reader in = reader_of(buf_slice(source)); index_list_next(&in, &index);) {
+        /* The caller has reported an index whose definition it could not read. */
+        if (index.stored.size == 0) continue;
+        const bool exists = index_list_find(present, &index, NULL);
+        const bool is_equal = exists && target_index_matches(target, &index);
+        if (!guard_may_complete_index(target->guard, &index, exists) ||
+            (exists && !is_equal && may_replace(import, &index) &&
+             !guard_may_change_index(target->guard, &index)))
+            continue;
+        index_list_add(allowed, &index);
+        if (!is_equal || !target_index_has_all_aliases(target, &index))
+            guard_expect_change(target->guard, guard_index_id(&index));
+    }
+    guard_announce_definitions(target->guard, FINGERPRINT_INDEXES);
+}
+
 bool ctl_import_includes_indexes(struct ctl_import *import)
 {
     static const char note[] =
@@ -94,21 +119,22 @@ bool ctl_import_includes_indexes(struct ctl_import *import)
 void ctl_import_indexes(struct ctl_import *import, const struct buf *source)
 {
     struct buf present = {0};
+    struct buf allowed = {0};
     struct index_definition index;
     import->index_count = 0;
     if (source->size + import->indexes.size == 0 || !ctl_import_includes_indexes(import)) return;
 
     (void)target_index_list(import->target, 0, &present);
     drop_removed(import, source, &present);
-    for (struct reader in = reader_of(buf_slice(source));
+    check_all(import, source, &present, &allowed);
+    for (struct reader in = reader_of(buf_slice(&allowed));
          target_is_ok(import->target) && index_list_next(&in, &index);) {
-        /* The caller has reported an index whose definition it could not read. */
-        if (index.stored.size == 0 ||
-            !copy_index(import, &index, index_list_find(&present, &index, NULL)))
-            continue;
+        if (!copy_index(import, &index, index_list_find(&present, &index, NULL))) continue;
         import->index_count++;
         if (!index_list_find(&import->indexes, &index, NULL))
             index_list_add(&import->indexes, &index);
     }
+    guard_record_indexes(import->target->guard, &allowed);
     buf_close(&present);
+    buf_close(&allowed);
 }

@@ -101,6 +101,7 @@ static void delete_imported(struct ctl_import *import, struct slice libraries, b
         const char *error = execute(import, TARGET_COMMAND("FUNCTION", slice_text("DELETE"), name),
                                     why);
         if (error == NULL || strstr(error, "Library not found") != NULL) {
+            guard_forget_library(import->target->guard, name);
             (void)change_ledger(import, "SREM", name);
         } else if (!are_listed) {
             skip(import, name, "the deletion of the function library", error);
@@ -168,12 +169,14 @@ void ctl_import_libraries(struct ctl_import *import, struct slice libraries)
         !target_commit(import->target, NULL))
         return;
     (void)guard_read_libraries(import->target->guard, &libraries, false); /* Each write asks. */
+    guard_announce_definitions(import->target->guard, FINGERPRINT_LIBRARIES);
     if (prunes) adopt_all(import);
     delete_imported(import, libraries, false);
     load_all(import, libraries, &failed);
     if (failed.size > 0) delete_imported(import, buf_slice(&failed), true);
     load_all(import, buf_slice(&failed), NULL);
     (void)guard_read_libraries(import->target->guard, &libraries, false);
+    guard_record_definitions(import->target->guard, FINGERPRINT_LIBRARIES);
     (void)target_commit(import->target, NULL); /* That stores their fingerprints. */
     buf_close(&failed);
 }

@@ -418,7 +418,8 @@ static bool begin(struct ctl_live *live)
     const uint64_t previous = noted != 0 ? noted : guard->receipt.note;
     const bool has_restarted = previous != 0 && previous != server_of(live);
     /* Without fingerprints, the keys that clients have deleted would return before a conflict is found. */
-    if (has_restarted || (guard->is_repeat && (noted == 0 || !guard->receipt.exists)))
+    if (has_restarted || guard->census.is_due ||
+        (guard->is_repeat && (noted == 0 || !guard->receipt.exists)))
         (void)guard_rehearse(guard, rehearse_copy, live,
                              has_restarted ? "has restarted since the last run" : NULL);
     if (!ctl_live_is_healthy(live)) return false;

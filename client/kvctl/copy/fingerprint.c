@@ -2,12 +2,19 @@
 
 #include "storage/base/hash.h"
 
-#define CLOCK_ERROR_S 2u
-#define VALUE_SIZE 12u /* In the table: timed, due_s and size. The revision is stable. */
+#define VALUE_SIZE 16u /* In the table: timed, due_s, size and end_s. The revision is stable. */
 
 static uint32_t saturate(uint64_t number)
 {
     return number < UINT32_MAX ? (uint32_t)number : UINT32_MAX;
+}
+
+static uint64_t end_ms_of(const struct ctl_digest *digest)
+{
+    const uint64_t key_ms = digest->expiry_ms != 0 ? digest->expiry_ms : UINT64_MAX;
+    const bool is_volatile = digest->field_end_ms != 0 &&
+                             digest->content == digest->volatile_content;
+    return is_volatile && digest->field_end_ms < key_ms ? digest->field_end_ms : key_ms;
 }
 
 struct fingerprint fingerprint_of(const struct ctl_digest *digest)
@@ -18,9 +25,11 @@ struct fingerprint fingerprint_of(const struct ctl_digest *digest)
     const uint64_t timed[] = {digest->lasting + digest->expiring - digest->cached,
                               digest->expiry_ms};
     return (struct fingerprint){.stable = hash64(stable, sizeof stable) | 2,
-                                .timed = (uint32_t)hash64(timed, sizeof timed) | 1,
+                                .timed = (uint32_t)hash64(timed, sizeof timed) << 2 | 1 |
+                                         (digest->field_due_ms != 0 ? FINGERPRINT_FIELD_TTLS : 0),
                                 .due_s = saturate(ctl_digest_due_ms(digest) / 1000),
-                                .size = saturate(digest->size)};
+                                .size = saturate(digest->size),
+                                .end_s = saturate(end_ms_of(digest) / 1000)};
 }
 
 struct fingerprint fingerprint_without_times(struct fingerprint print)
@@ -32,7 +41,8 @@ struct fingerprint fingerprint_without_times(struct fingerprint print)
 
 bool fingerprint_is_due(struct fingerprint print, uint64_t now_ms)
 {
-    return print.stable != FINGERPRINT_ABSENT && print.due_s <= now_ms / 1000 + CLOCK_ERROR_S;
+    return print.stable != FINGERPRINT_ABSENT &&
+           print.due_s <= now_ms / 1000 + FINGERPRINT_CLOCK_ERROR_S;
 }
 
 bool fingerprint_matches(struct fingerprint written, struct fingerprint found, uint64_t now_ms)
@@ -56,7 +66,7 @@ static struct fingerprint print_of(const struct keydir_entry *entry)
 {
     const uint8_t *value = keydir_info(entry).inline_value.data;
     return (struct fingerprint){entry->revision, get_u32(value), get_u32(value + 4),
-                                get_u32(value + 8)};
+                                get_u32(value + 8), get_u32(value + 12)};
 }
 
 struct fingerprint fingerprint_get(const struct fingerprint_table *table, struct fingerprint_id id)
@@ -84,6 +94,7 @@ void fingerprint_set(struct fingerprint_table *table, struct fingerprint_id id,
     put_u32(value, print.timed);
     put_u32(value + 4, print.due_s);
     put_u32(value + 8, print.size);
+    put_u32(value + 12, print.end_s);
     keydir_put(*space, slice_of(name, sizeof name), slice_of(value, sizeof value), 0, print.stable,
                0, (struct place){0}, NULL);
 }
@@ -143,29 +154,6 @@ uint32_t fingerprint_digest_space(const struct fingerprint_table *table, uint64_
     return digest;
 }
 
-uint64_t fingerprint_summary(const struct fingerprint_table *table)
-{
-    struct buf list = {0};
-    uint64_t sum = 0;
-    uint32_t last_s = 0;
-    fingerprint_list(table, &list);
-    const struct fingerprint_id *ids = (void *)list.data;
-    for (uint64_t i = 0; i < list.size / sizeof *ids; i++) {
-        const struct fingerprint print = fingerprint_get(table, ids[i]);
-        if (print.due_s == UINT32_MAX || ids[i].space == FINGERPRINT_LIBRARIES)
-            sum += hash64_seeded(&ids[i], sizeof ids[i], print.stable);
-        if (print.due_s != UINT32_MAX && print.due_s > last_s) last_s = print.due_s;
-    }
-    buf_close(&list);
-    return (sum & INT32_MAX) << 32 | last_s;
-}
-
-bool fingerprint_matches_summary(const struct fingerprint_table *table, uint64_t earlier)
-{
-    const uint64_t summary = fingerprint_summary(table);
-    return summary >> 32 == earlier >> 32 && (uint32_t)summary <= (uint32_t)earlier;
-}
-
 void fingerprint_close(struct fingerprint_table *table)
 {
     for (uint32_t i = 0; i < FINGERPRINT_SPACES; i++) keydir_destroy(table->spaces[i]);
@@ -182,6 +170,7 @@ void fingerprint_encode(struct buf *out, struct fingerprint_id id, struct finger
     buf_u32(out, print.timed);
     buf_u32(out, print.due_s);
     buf_u32(out, print.size);
+    buf_u32(out, print.end_s);
 }
 
 bool fingerprint_decode(struct fingerprint_table *table, struct slice records)
@@ -192,7 +181,7 @@ bool fingerprint_decode(struct fingerprint_table *table, struct slice records)
         if (at[0] >= FINGERPRINT_SPACES) return false;
         fingerprint_set(table, (struct fingerprint_id){at[0], get_u64(at + 1)},
                         (struct fingerprint){get_u64(at + 9), get_u32(at + 17), get_u32(at + 21),
-                                             get_u32(at + 25)});
+                                             get_u32(at + 25), get_u32(at + 29)});
     }
     return true;
 }

@@ -3,14 +3,14 @@
  * Fingerprints depend only on contents, so they work on Redis too, and survive failovers and slot migrations. They
  * allow for what a target does by itself: expiry, and caching the cardinality of a HyperLogLog.
  *
- * A stored record is: u8 space, u64 hash of the name, u64 stable, u32 timed, u32 due_s, u32 size. */
+ * A stored record is: u8 space, u64 hash of the name, u64 stable, u32 timed, u32 due_s, u32 size, u32 end_s. */
 #ifndef KV_KVCTL_COPY_FINGERPRINT_H
 #define KV_KVCTL_COPY_FINGERPRINT_H
 
 #include "client/kvctl/copy/ctl_import_digest.h"
 #include "storage/index/keydir.h"
 
-#define FINGERPRINT_RECORD_SIZE 29u
+#define FINGERPRINT_RECORD_SIZE 33u
 /* The spaces after the databases. Their records have only the field stable. */
 #define FINGERPRINT_LIBRARIES SPACE_DATABASES
 #define FINGERPRINT_NOTES (SPACE_DATABASES + 1)
@@ -19,13 +19,16 @@
 
 /* Values of fingerprint.stable. */
 #define FINGERPRINT_ABSENT 0u
-#define FINGERPRINT_ANY 1u /* The key is kvctl's, but its contents are not known. */
+#define FINGERPRINT_ANY 1u        /* The key is kvctl's, but its contents are not known. */
+#define FINGERPRINT_FIELD_TTLS 2u /* This bit of fingerprint.timed is set if a field has a TTL. */
+#define FINGERPRINT_CLOCK_ERROR_S 2u
 
 struct fingerprint {
     uint64_t stable; /* Covers the elements without a TTL, and whether the key has one. */
     uint32_t timed;  /* Covers all elements and expiry times; 0: those are not known. */
     uint32_t due_s;  /* The Unix time from which the key or a field may have expired. */
     uint32_t size;   /* Roughly that of the value. */
+    uint32_t end_s;  /* The Unix time at which the whole key expires; UINT32_MAX: never. */
 };
 
 struct fingerprint_id {
@@ -59,10 +62,6 @@ uint32_t fingerprint_digest(struct fingerprint_id id, uint64_t stable);
 uint32_t fingerprint_digest_space(const struct fingerprint_table *table, uint64_t space);
 /* Appends each struct fingerprint_id to @ids. */
 void fingerprint_list(const struct fingerprint_table *table, struct buf *ids);
-/* 63 bits: a hash of the keys and libraries in which nothing can expire, and the last due_s of the other keys. */
-uint64_t fingerprint_summary(const struct fingerprint_table *table);
-/* Whether expiry alone can have led from the @earlier summary to the table. */
-bool fingerprint_matches_summary(const struct fingerprint_table *table, uint64_t earlier);
 void fingerprint_close(struct fingerprint_table *table);
 
 void fingerprint_encode(struct buf *out, struct fingerprint_id id, struct fingerprint print);

@@ -28,7 +28,7 @@ void guard_remember(struct guard *guard, struct fingerprint_id id, struct finger
     if ((!guard->remembers && id.space < SPACE_DATABASES) ||
         (known.stable == print.stable && known.timed == print.timed))
         return;
-    fingerprint_set(&guard->prints, id, print);
+    guard_set_print(guard, id, print);
     guard_log_note_change(guard, id);
 }
 
@@ -109,6 +109,7 @@ static void read_ages(struct guard *guard, struct group *group)
     struct target *target = guard->target;
     int64_t since_ms = 0;
     if (guard->age == GUARD_NONE_NEWER || count_existing(guard, group) == 0) return;
+    if (!guard->is_repeat && !guard->is_exclusive) guard_note_first_run(guard);
     if (guard->age == GUARD_ALL_NEWER) {
         for (uint32_t i = 0; i < group->count; i++) group->is_newer[i] = true;
         return;
@@ -127,7 +128,7 @@ static void read_ages(struct guard *guard, struct group *group)
 
 /* ---- the keys of a batch --------------------------------------------------------------------- */
 
-static bool may_have_evicted(struct guard *guard, uint64_t database)
+bool guard_may_have_evicted(struct guard *guard, uint64_t database)
 {
     if ((guard->evicting >> database & 1) == 0 &&
         ctl_now_ms() - guard->evicting_ms >= EVICTING_MS) {
@@ -146,7 +147,7 @@ bool guard_may_recreate(struct guard *guard, const struct verifier_key *key,
 {
     return fingerprint_matches(guard_fingerprint(guard, entry), fingerprint_of(&key->copy),
                                target_now_ms(guard->target)) ||
-           may_have_evicted(guard, key->database) ||
+           guard_may_have_evicted(guard, key->database) ||
            guard_may_overwrite(guard, key->database, key->key);
 }
 
@@ -164,7 +165,7 @@ static bool is_conflict(struct guard *guard, const struct guard_write *write,
     if (((write->kind == GUARD_REPLACE && !write->is_read_back) || was_sent) &&
         fingerprint_matches(write->print, fingerprint_of(&key->copy), target_now_ms(guard->target)))
         return false;
-    return verifier_exists(key) || !may_have_evicted(guard, key->database);
+    return verifier_exists(key) || !guard_may_have_evicted(guard, key->database);
 }
 
 static bool is_known(const struct guard *guard, const struct guard_write *write)
@@ -208,24 +209,6 @@ static void count_losses(struct guard *guard, const struct guard_write *writes, 
     guard->loss_count += count_existing(guard, &changed);
 }
 
-static void find_missing(struct guard *guard, const struct guard_write *writes, uint32_t count)
-{
-    struct target *target = guard->target;
-    bool exists[VERIFIER_GROUP_COUNT] = {0};
-    int64_t since_ms = 0;
-    do {
-        target_select(target, writes[0].id.space);
-        for (uint32_t i = 0; i < count; i++)
-            ctl_redis_put(&target->redis, "EXISTS", guard_name(guard, &writes[i]));
-        (void)target_expect(target, "SELECT");
-        for (uint32_t i = 0; i < count; i++) {
-            const struct resp_node *reply = target_read(target);
-            exists[i] = reply->kind != RESP_INT || reply->integer != 0;
-        }
-    } while (target_retry(target, &since_ms));
-    for (uint32_t i = 0; i < count; i++) guard_note_rehearsed(guard, &writes[i], exists[i]);
-}
-
 void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count, bool was_sent)
 {
     struct target *target = guard->target;
@@ -233,6 +216,7 @@ void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count
     int64_t stale_ms = 0;
     CHECK(count > 0);
     CHECK(count <= VERIFIER_GROUP_COUNT);
+    const bool is_census = guard->is_rehearsal && guard->census.is_due;
     const bool checks = !conflict_may_write(target->import->choice, true) && !target->is_unreadable;
     const uint32_t suspect_count = checks ? find_suspects(guard, writes, count, &verifier) : 0;
     (void)verifier_read(&verifier, verifier.keys, suspect_count); /* A failure is sticky. */
@@ -244,11 +228,13 @@ void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count
         while (guard->reported_count == 0 && is_known(guard, write) &&
                is_conflict(guard, write, key, was_sent) && target_await_replica(target, &stale_ms))
             (void)verifier_read(&verifier, key, 1);
-        write->is_dropped = target_is_ok(target) && is_conflict(guard, write, key, was_sent) &&
-                            !guard_may_overwrite(guard, key->database, key->key);
+        if (!target_is_ok(target) || !is_conflict(guard, write, key, was_sent)) continue;
+        guard->census.has_newer |= is_census;
+        write->is_dropped = is_census || !guard_may_overwrite(guard, key->database, key->key);
     }
+    if (target->is_unreadable) guard_warn(guard, "the imported keys", "the user lacks +@read");
     if (guard->is_rehearsal) count_losses(guard, writes, count);
-    if (guard->is_rehearsal && guard->checks_inventory) find_missing(guard, writes, count);
+    if (is_census) guard_note_rehearsed(guard, writes, count);
 }
 
 /* ---- all keys -------------------------------------------------------------------------------- */
@@ -258,7 +244,8 @@ static void adopt_key(void *context, const struct verifier_key *key)
     guard_adopt(context, key);
 }
 
-static void survey_group(struct guard *guard, struct group *group, struct verifier *verifier)
+static void survey_group(struct guard *guard, struct group *group, struct verifier *verifier,
+                         bool trusts_lasting)
 {
     for (uint32_t i = 0; i < group->count; i++)
         verifier_add(verifier,
@@ -268,15 +255,16 @@ static void survey_group(struct guard *guard, struct group *group, struct verifi
     /* The ages are read last, so that a write in between is not adopted. */
     read_ages(guard, group);
     for (uint32_t i = 0; i < group->count; i++) {
-        if (group->is_newer[i])
-            guard_remember(guard, fingerprint_id_of(group->database, group->keys[i]),
-                           (struct fingerprint){0});
+        const struct fingerprint_id id = fingerprint_id_of(group->database, group->keys[i]);
+        if (group->is_newer[i] &&
+            (!trusts_lasting || fingerprint_get(&guard->prints, id).due_s != UINT32_MAX))
+            guard_remember(guard, id, (struct fingerprint){0});
     }
     *group = (struct group){0};
     target_refresh_status(guard->target);
 }
 
-void guard_survey(struct guard *guard)
+void guard_survey(struct guard *guard, bool trusts_lasting)
 {
     struct verifier verifier = {.target = guard->target, .visit = adopt_key, .context = guard};
     struct group group = {0};
@@ -289,7 +277,7 @@ void guard_survey(struct guard *guard)
         if (group.count < VERIFIER_GROUP_COUNT && size < TARGET_PIECE_SIZE &&
             scan.keys.at != scan.keys.end)
             continue;
-        survey_group(guard, &group, &verifier);
+        survey_group(guard, &group, &verifier, trusts_lasting);
         size = 0;
     }
     guard->age = GUARD_ALL_NEWER;

@@ -14,6 +14,7 @@
 #include "client/kvctl/copy/index_list.h"
 #include "client/kvctl/copy/receipt.h"
 #include "client/kvctl/copy/verifier.h"
+#include "storage/base/hashtable.h"
 
 #define GUARD_ALL_DATABASES UINT32_MAX
 
@@ -35,6 +36,7 @@ struct guard_write {
     uint64_t name_offset, name_size; /* In guard.names. */
     bool is_unchecked, is_dropped;
     bool is_read_back; /* The target may store something else than it receives. */
+    struct hashtable_node node;
 };
 
 /* The fingerprints on the target: a list whose elements are runs of records. */
@@ -48,6 +50,28 @@ struct guard_log {
     } queued; /* In the batch. */
 };
 
+/* What the receipts record about the function libraries, or about the search indexes. */
+struct guard_definitions {
+    struct receipt digest, names;
+    uint32_t changing; /* A Bloom filter of the names that kvctl is about to change. */
+    bool is_doubted;   /* A client has changed or deleted one since the last run. */
+};
+
+/* What the first rehearsal after a finished copy finds. */
+struct guard_census {
+    bool is_due;
+    bool has_newer;                     /* A key is a conflict unless the inventory covers it. */
+    struct fingerprint_table differing; /* The target's values of the source's other keys. */
+    struct fingerprint_table missing; /* The source's values of keys that may have been deleted. */
+};
+
+/* Sums over the fingerprints of each database. */
+struct guard_tally {
+    struct guard_sums {
+        uint64_t digest, unknown_count;
+    } databases[SPACE_DATABASES];
+};
+
 /* To initialize, set the first four fields. */
 struct guard {
     struct target *target;
@@ -56,7 +80,12 @@ struct guard {
     bool persists;     /* They are also stored on the target until the copy ends. */
 
     enum guard_age age;
-    struct receipt receipt, definitions, inventory;
+    struct receipt receipt;
+    struct receipt start, inventory; /* Their positions enclose the writes of the last run. */
+    struct guard_definitions libraries, indexes;
+    bool is_resumed;
+    bool is_tallied; /* A standby's keys all have fingerprints, and tally follows them. */
+    struct guard_tally tally;
     uint32_t changed;  /* A bit for each database that kvctl has written to since the receipt. */
     uint64_t revision; /* For GUARD_BY_REVISION. */
     bool is_repeat;    /* The command has run before, whether or not it finished. */
@@ -64,8 +93,10 @@ struct guard {
     uint64_t written_count;
     uint64_t queued_count; /* That number once the batch is committed; 0: the marker has it. */
     struct fingerprint_table prints;
-    struct fingerprint_table kept; /* The conflicts. */
+    struct fingerprint_table kept;      /* The conflicts. */
+    struct fingerprint_table leftovers; /* Keys of earlier runs that the source no longer has. */
     struct fingerprint_table newer_libraries;
+    struct buf alias_holders; /* The indexes that are about to lose an alias (index_list.h). */
     struct guard_log log;
     uint64_t reported_count;
     uint32_t evicting;   /* A bit for each database in which eviction explains a missing key. */
@@ -77,9 +108,7 @@ struct guard {
 
     bool is_rehearsal;
     uint64_t loss_count; /* The existing keys that the rehearsal would have changed. */
-    bool
-        checks_inventory; /* The next rehearsal lists the source's keys that are not equal on the target: */
-    struct fingerprint_table differing, missing;
+    struct guard_census census;
 };
 
 /* ---- guard_run.c: the steps of a command ----------------------------------------------------- */
@@ -99,6 +128,11 @@ void guard_renew_receipt(struct guard *guard, uint64_t note);
 void guard_note_progress(struct guard *guard, uint64_t count);
 /* For target.c, just before the batch. The transactions that stage its values write the marker too. */
 void guard_mark_progress(struct guard *guard);
+/* Reports, once, that kvctl would not notice a client's write to @what. */
+void guard_warn(struct guard *guard, const char *what, const char *why);
+void guard_warn_of_no_receipt(struct guard *guard);
+/* Reports, once, that existing keys are replaced because no earlier run is known. */
+void guard_note_first_run(struct guard *guard);
 /* Fails the import if there are conflicts, and the user has made no choice. */
 void guard_require_choice(struct guard *guard);
 /* Like guard_require_choice(), and records what a later run needs. */
@@ -122,19 +156,25 @@ bool guard_may_recreate(struct guard *guard, const struct verifier_key *key,
 bool guard_keeps(const struct guard *guard, uint64_t space, struct slice name);
 /* Marks the conflicts among @count @writes to one database as dropped. @was_sent: they may have been executed. */
 void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count, bool was_sent);
-/* Adopts the selected keys that are not newer. From then on, all others count as newer. */
-void guard_survey(struct guard *guard);
+bool guard_may_have_evicted(struct guard *guard, uint64_t database);
+/* Adopts the selected keys that are not newer. From then on, all others count as newer. With @trusts_lasting, only
+ * keys with a TTL can be newer. */
+void guard_survey(struct guard *guard, bool trusts_lasting);
 /* Fails the import if a client has written any selected key that exists in @databases. */
 void guard_audit(struct guard *guard, uint32_t databases);
 
 /* ---- guard_batch.c: announcing and committing changes ---------------------------------------- */
 
-/* Call when commands for @key of target.database are queued. A patch to FINGERPRINT_ANY is not checked. */
+/* Call when commands for @key of target.database are queued. */
 void guard_announce(struct guard *guard, enum guard_kind kind, struct slice key,
                     struct fingerprint print);
 /* For FLUSHDB, or for SWAPDB with the database @other. */
 void guard_announce_database(struct guard *guard, enum guard_kind kind, uint64_t other);
 struct slice guard_name(const struct guard *guard, const struct guard_write *write);
+/* Gives a table of the last change of each key. It is valid until the next call or announcement; free its buckets. */
+struct hashtable guard_last_writes(const struct guard *guard);
+/* NULL: the batch does not change that key. */
+struct guard_write *guard_find_write(const struct hashtable *last, struct fingerprint_id id);
 
 /* For target.c. Sets target.watched for an attempt after @abort_count failed ones. */
 void guard_watch(struct guard *guard, uint32_t abort_count);
@@ -155,6 +195,8 @@ void guard_log_queue(struct guard *guard);
 void guard_log_queue_deletion(struct guard *guard);
 /* Call after guard_end_batch() if those commands were executed. */
 void guard_log_advance(struct guard *guard);
+/* Stores the unsaved records, as far as the target has room. */
+void guard_log_save(struct guard *guard);
 /* A number that lasts as long as the fingerprints; 0: none. */
 uint64_t guard_get_note(const struct guard *guard, const char *name);
 void guard_set_note(struct guard *guard, const char *name, uint64_t number);
@@ -165,25 +207,55 @@ void guard_set_note(struct guard *guard, const char *name, uint64_t number);
  * ctl_import_add_library(); NULL adopts all. With @prunes, they are conflicts, whose number it returns. */
 uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, bool prunes);
 bool guard_may_change_library(struct guard *guard, struct slice name);
+/* Call when kvctl has deleted it. */
+void guard_forget_library(struct guard *guard, struct slice name);
 
-/* ---- guard_definitions.c: search indexes, and both kinds of definitions ---------------------- */
+/* ---- guard_index.c: search indexes ----------------------------------------------------------- */
 
-/* These take an index that the target has, or for the last one had. Only its database and name matter. */
+/* For an index that the target has. Only its database and name matter. */
 bool guard_may_change_index(struct guard *guard, const struct index_definition *index);
+/* Whether kvctl may create what the target lacks of the source's @index: aliases, or unless it @exists, all. */
+bool guard_may_complete_index(struct guard *guard, const struct index_definition *index,
+                              bool exists);
+struct fingerprint_id guard_index_id(const struct index_definition *index);
 void guard_adopt_index(struct guard *guard, const struct index_definition *index);
 void guard_forget_index(struct guard *guard, const struct index_definition *index);
+void guard_adopt_indexes(struct guard *guard);
+/* Call after copying the indexes in @list, whether or not each succeeded. */
+void guard_record_indexes(struct guard *guard, const struct buf *list);
+
+/* ---- guard_definitions.c: the receipts for libraries and indexes ----------------------------- */
+
+void guard_open_definitions(struct guard *guard);
 void guard_adopt_definitions(struct guard *guard);
 /* Adopts the libraries, and the indexes, if they are as guard_record_definitions() has left them. */
 void guard_recall_definitions(struct guard *guard);
-/* Call before changes, once none is a conflict. If kvctl stops before it has recorded them, the next run adopts all. */
-void guard_announce_definitions(struct guard *guard);
-void guard_record_definitions(struct guard *guard);
+/* Whether the target has had this definition while kvctl ran, or may have. */
+bool guard_knows_definition(struct guard *guard, struct fingerprint_id id);
+/* For one that the target lacks. Reports a conflict if a client has deleted it. */
+bool guard_may_create(struct guard *guard, struct fingerprint_id id, struct slice name);
+/* Definitions are not changed in transactions. If kvctl stops between the last two of these calls, the next run adopts
+ * those that it expected to change. @space is FINGERPRINT_LIBRARIES or FINGERPRINT_INDEXES. */
+void guard_expect_change(struct guard *guard, struct fingerprint_id id);
+void guard_announce_definitions(struct guard *guard, uint64_t space);
+void guard_record_definitions(struct guard *guard, uint64_t space);
 
-/* ---- guard_inventory.c: deletions after a finished import ------------------------------------ */
+/* ---- guard_inventory.c: what a finished copy has left ---------------------------------------- */
 
+void guard_open_inventory(struct guard *guard);
 void guard_record_inventory(struct guard *guard);
-void guard_note_rehearsed(struct guard *guard, const struct guard_write *write, bool exists);
-/* After a rehearsal, restores the fingerprints of the missing keys that were imported. False: there are none. */
-bool guard_recall_deleted(struct guard *guard);
+/* Adds @count rehearsed @writes to one database to the census. */
+void guard_note_rehearsed(struct guard *guard, const struct guard_write *writes, uint32_t count);
+/* Ends the census, and restores the fingerprints that follow from it. True: the rehearsal must be repeated. */
+bool guard_recall_inventory(struct guard *guard);
+
+/* ---- guard_tally.c: the digest in a standby's marker ----------------------------------------- */
+
+/* Call once each of the target's keys has a fingerprint. */
+void guard_start_tally(struct guard *guard);
+/* Changes a fingerprint in memory. */
+void guard_set_print(struct guard *guard, struct fingerprint_id id, struct fingerprint print);
+/* Describes the target as it is, or if @includes_batch, as it will be. */
+struct target_digest guard_digest(const struct guard *guard, bool includes_batch);
 
 #endif

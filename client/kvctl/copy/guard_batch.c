@@ -2,6 +2,7 @@
 #include "client/kvctl/copy/guard.h"
 
 #include "client/kvctl/copy/ctl_live.h"
+#include "storage/base/mem.h"
 
 /* FlashKV limits the watched keys of a connection, and Redis needs quadratic time for them. */
 #define WATCHED_CLUSTER_MAX 40000u
@@ -42,8 +43,7 @@ void guard_announce(struct guard *guard, enum guard_kind kind, struct slice key,
                                       .print = print,
                                       .name_offset = guard->names.size,
                                       .name_size = key.size,
-                                      .is_unchecked = (guard->replaced >> database & 1) != 0 ||
-                                                      (is_unknown && kind == GUARD_PATCH),
+                                      .is_unchecked = (guard->replaced >> database & 1) != 0,
                                       .is_read_back = is_unknown && kind == GUARD_REPLACE};
     buf_append(&guard->names, key.data, key.size);
     buf_append(&guard->writes, &write, sizeof write);
@@ -55,8 +55,28 @@ void guard_announce_database(struct guard *guard, enum guard_kind kind, uint64_t
         .kind = kind, .id = {guard->target->database, other}, .is_unchecked = true};
     const uint32_t databases = 1u << write.id.space | (kind == GUARD_SWAP ? 1u << other : 0);
     guard_audit(guard, databases & ~guard->replaced);
+    guard_warn(guard, "a database between its check and a flush or swap",
+               "WATCH cannot cover a database");
     guard->replaced |= databases;
     buf_append(&guard->writes, &write, sizeof write);
+}
+
+struct guard_write *guard_find_write(const struct hashtable *last, struct fingerprint_id id)
+{
+    HASHTABLE_EACH(struct guard_write, write, last, id.hash, node) {
+        if (write->id.space == id.space) return write;
+    }
+    return NULL;
+}
+
+struct hashtable guard_last_writes(const struct guard *guard)
+{
+    uint64_t count = 1;
+    while (count < write_count(guard)) count *= 2;
+    struct hashtable last = hashtable_of(mem_zero(count * sizeof(struct hashtable_node *)), count);
+    for (uint64_t at = 0; at < write_count(guard); at++)
+        hashtable_link(&last, &write_at(guard, at)->node, write_at(guard, at)->id.hash);
+    return last;
 }
 
 void guard_watch(struct guard *guard, uint32_t abort_count)
@@ -65,7 +85,13 @@ void guard_watch(struct guard *guard, uint32_t abort_count)
     const uint64_t limit = target->is_cluster ? WATCHED_CLUSTER_MAX : WATCHED_REDIS_MAX;
     const uint64_t now_ms = target_now_ms(target);
     target->watched.size = 0;
+    if (target->is_pipelined && write_count(guard) > 0)
+        guard_warn(guard, "a key between its check and its copy",
+                   "the user lacks +@transaction or +select");
     if (target->is_pipelined || conflict_may_write(target->import->choice, true)) return;
+    if (write_count(guard) > limit)
+        guard_warn(guard, "a key between its check and a large transaction",
+                   "the target cannot watch that many keys");
     for (uint64_t at = 0; at < write_count(guard) && at < limit; at++) {
         const struct guard_write *write = write_at(guard, at);
         if (write->is_unchecked || write->is_dropped ||
@@ -96,10 +122,9 @@ static void judge_all(struct guard *guard, bool was_sent)
     }
 }
 
-/* The values in a table of the batch's keys. */
 enum verdict { VERDICT_UNANNOUNCED, VERDICT_WRITE, VERDICT_DROP };
 
-static enum verdict verdict_of(const struct guard *guard, const struct fingerprint_table *verdicts,
+static enum verdict verdict_of(const struct guard *guard, const struct hashtable *last,
                                uint64_t database, const struct resp_reply *command)
 {
     const struct slice name = command->nodes[1].text;
@@ -110,11 +135,13 @@ static enum verdict verdict_of(const struct guard *guard, const struct fingerpri
     const bool is_second = slice_equal_fold(name, "rename") || slice_equal_fold(name, "xgroup");
     const struct slice key = command->nodes[is_second ? 3 : 2].text;
     if (is_kvctl_key(key)) return VERDICT_WRITE;
-    return (enum verdict)fingerprint_get(verdicts, fingerprint_id_of(database, key)).stable;
+    const struct guard_write *write = guard_find_write(last, fingerprint_id_of(database, key));
+    if (write == NULL) return VERDICT_UNANNOUNCED;
+    return write->is_dropped ? VERDICT_DROP : VERDICT_WRITE;
 }
 
 /* Removes the commands of dropped keys in place. Returns true if there were any. */
-static bool filter(struct guard *guard, const struct fingerprint_table *verdicts)
+static bool filter(struct guard *guard, const struct hashtable *last)
 {
     struct target_batch *batch = &guard->target->batch;
     const uint64_t size = batch->commands.size;
@@ -127,7 +154,7 @@ static bool filter(struct guard *guard, const struct fingerprint_table *verdicts
         struct slice bytes = slice_of(batch->commands.data + at, command.size);
         if (slice_equal_fold(command.nodes[1].text, "select"))
             database = ctl_live_number(command.nodes[2].text);
-        const enum verdict verdict = verdict_of(guard, verdicts, database, &command);
+        const enum verdict verdict = verdict_of(guard, last, database, &command);
         CHECK(verdict != VERDICT_UNANNOUNCED);
 
         if (verdict == VERDICT_DROP && slice_equal_fold(command.nodes[1].text, "rename")) {
@@ -149,26 +176,23 @@ static bool filter(struct guard *guard, const struct fingerprint_table *verdicts
 
 bool guard_check(struct guard *guard, bool was_sent)
 {
-    struct fingerprint_table verdicts = {0};
     judge_all(guard, was_sent);
     if (guard->is_exclusive && !guard->is_rehearsal) guard_require_choice(guard);
     if (!target_is_ok(guard->target)) return false;
 
     /* A batch may change a key several times. */
+    const struct hashtable last = guard_last_writes(guard);
     for (uint64_t at = 0; at < write_count(guard); at++) {
         const struct guard_write *write = write_at(guard, at);
-        if (fingerprint_get(&verdicts, write->id).stable != VERDICT_DROP)
-            fingerprint_set(
-                &verdicts, write->id,
-                (struct fingerprint){.stable = write->is_dropped ? VERDICT_DROP : VERDICT_WRITE});
+        if (write->is_dropped) guard_find_write(&last, write->id)->is_dropped = true;
     }
     for (uint64_t at = 0; at < write_count(guard); at++) {
         struct guard_write *write = write_at(guard, at);
-        write->is_dropped = fingerprint_get(&verdicts, write->id).stable == VERDICT_DROP;
+        write->is_dropped = guard_find_write(&last, write->id)->is_dropped;
     }
 
-    const bool has_changed = filter(guard, &verdicts);
-    fingerprint_close(&verdicts);
+    const bool has_changed = filter(guard, &last);
+    mem_free(last.buckets);
     return has_changed;
 }
 
@@ -178,18 +202,23 @@ static void apply(struct guard *guard, const struct guard_write *write)
 {
     struct keydir **spaces = guard->prints.spaces;
     struct keydir *own = spaces[write->id.space];
+    struct guard_sums *sums = guard->tally.databases;
+    const struct guard_sums own_sums = sums[write->id.space];
     guard->changed |= 1u << write->id.space;
     if (write->kind == GUARD_FLUSH) {
         keydir_destroy(own);
         spaces[write->id.space] = NULL;
+        sums[write->id.space] = (struct guard_sums){0};
     } else if (write->kind == GUARD_SWAP) {
         spaces[write->id.space] = spaces[write->id.hash];
         spaces[write->id.hash] = own;
+        sums[write->id.space] = sums[write->id.hash];
+        sums[write->id.hash] = own_sums;
     } else if (guard->target->diverged[0] != 0) { /* One of the commands has failed. */
         guard_remember(guard, write->id, (struct fingerprint){.stable = FINGERPRINT_ANY});
     } else {
         fingerprint_set(&guard->kept, write->id, (struct fingerprint){0});
-        if (guard->remembers) fingerprint_set(&guard->prints, write->id, write->print);
+        if (guard->remembers) guard_set_print(guard, write->id, write->print);
     }
 }
 

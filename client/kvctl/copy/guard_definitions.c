@@ -1,99 +1,160 @@
-/* The conflict rule for search indexes, and the receipt that describes them and the function libraries.
+/* The receipts that describe the function libraries, and those that describe the search indexes.
  *
- * Definitions have no revisions, and fingerprints end with the copy. A later run therefore takes the target's
- * libraries, or its indexes, for kvctl's own only if they still have the digest in that receipt. */
+ * Definitions have no revisions, and fingerprints end with the copy. One receipt therefore has a Bloom filter of their
+ * names. The other has their digest, and a filter of the names that it omits because kvctl was changing them. A later
+ * run takes the definitions with these names for kvctl's own only if they still have that digest. */
 #include "client/kvctl/copy/guard.h"
 
-#include "client/kvctl/copy/target_index.h"
+#include "storage/base/hash.h"
 
-#define CHANGING RECEIPT_NUMBER_MASK /* No pair of digests has this value. */
+#define NAMES_BITS 63u
+#define CHANGING_BITS 31u
+#define PROBE_COUNT 4u
 
-/* ---- search indexes -------------------------------------------------------------------------- */
-
-static struct fingerprint_id id_of(const struct index_definition *index)
+static struct guard_definitions *kind_of(struct guard *guard, uint64_t space)
 {
-    struct fingerprint_id id = fingerprint_id_of(FINGERPRINT_INDEXES, index->name);
-    id.hash += index->database;
-    return id;
+    return space == FINGERPRINT_LIBRARIES ? &guard->libraries : &guard->indexes;
 }
 
-void guard_adopt_index(struct guard *guard, const struct index_definition *index)
+static uint64_t filter_of(struct fingerprint_id id, uint32_t bit_count)
 {
-    guard_remember(guard, id_of(index),
-                   (struct fingerprint){.stable = target_index_digest(guard->target, index)});
+    uint64_t filter = 0;
+    uint64_t hash = hash64(&id, sizeof id);
+    for (uint32_t i = 0; i < PROBE_COUNT; i++, hash /= bit_count)
+        filter |= UINT64_C(1) << hash % bit_count;
+    return filter;
 }
 
-void guard_forget_index(struct guard *guard, const struct index_definition *index)
+static bool is_in(uint64_t filter, struct fingerprint_id id, uint32_t bit_count)
 {
-    guard_remember(guard, id_of(index), (struct fingerprint){0});
+    return (filter_of(id, bit_count) & ~filter) == 0;
 }
 
-bool guard_may_change_index(struct guard *guard, const struct index_definition *index)
+void guard_open_definitions(struct guard *guard)
 {
-    return fingerprint_get(&guard->prints, id_of(index)).stable ==
-               target_index_digest(guard->target, index) ||
-           guard_may_overwrite_id(guard, id_of(index), index->name);
+    receipt_open_extra(&guard->libraries.digest, &guard->receipt, "libraries");
+    receipt_open_extra(&guard->libraries.names, &guard->receipt, "library names");
+    receipt_open_extra(&guard->indexes.digest, &guard->receipt, "indexes");
+    receipt_open_extra(&guard->indexes.names, &guard->receipt, "index names");
 }
 
-/* Other copies replace only the indexes that the same run has created. */
-static void adopt_indexes(struct guard *guard)
+/* ---- summaries ------------------------------------------------------------------------------- */
+
+/* The first two fields select the definitions. */
+struct summary {
+    uint64_t wanted, changing;
+    uint64_t names;
+    uint32_t digest;
+    struct fingerprint_table selected;
+};
+
+static void add_definition(void *context, struct fingerprint_id id, struct fingerprint print)
 {
-    struct buf present = {0};
-    struct index_definition index;
-    if (!guard->is_exclusive && !guard->target->import->prunes) return;
-    (void)target_index_list_selected(guard->target, &present);
-    for (struct reader in = reader_of(buf_slice(&present)); index_list_next(&in, &index);)
-        guard_adopt_index(guard, &index);
-    buf_close(&present);
+    struct summary *summary = context;
+    if (!is_in(summary->changing, id, CHANGING_BITS)) {
+        if (!is_in(summary->wanted, id, NAMES_BITS)) return;
+        summary->digest ^= fingerprint_digest(id, print.stable);
+    }
+    summary->names |= filter_of(id, NAMES_BITS);
+    fingerprint_set(&summary->selected, id, print);
 }
 
-/* ---- all definitions ------------------------------------------------------------------------- */
-
-static void adopt_libraries(struct guard *guard)
+static void summarize(const struct fingerprint_table *table, uint64_t space,
+                      struct summary *summary)
 {
-    (void)guard_read_libraries(guard, NULL, false); /* None is a conflict. */
+    struct fingerprint_table part = {0};
+    part.spaces[space] = table->spaces[space];
+    fingerprint_visit(&part, add_definition, summary);
+}
+
+/* ---- at the start ---------------------------------------------------------------------------- */
+
+static void adopt(struct guard *guard, uint64_t space)
+{
+    if (space == FINGERPRINT_INDEXES) {
+        guard_adopt_indexes(guard);
+    } else {
+        (void)guard_read_libraries(guard, NULL, false); /* None is a conflict. */
+    }
+    kind_of(guard, space)->is_doubted = false;
 }
 
 void guard_adopt_definitions(struct guard *guard)
 {
-    adopt_libraries(guard);
-    adopt_indexes(guard);
+    adopt(guard, FINGERPRINT_LIBRARIES);
+    adopt(guard, FINGERPRINT_INDEXES);
 }
 
-/* Calls @adopt, and reverts that unless the fingerprints of @space then have this @digest. */
-static void adopt_if_same(struct guard *guard, uint64_t space, void (*adopt)(struct guard *guard),
-                          uint32_t digest)
+static void recall(struct guard *guard, uint64_t space)
 {
+    struct guard_definitions *kind = kind_of(guard, space);
+    struct summary found = {.wanted = kind->names.note, .changing = kind->digest.note >> 32};
     struct keydir **prints = &guard->prints.spaces[space];
     struct keydir *known = *prints;
-    if (digest == 0) return;
+    if (kind->digest.note == 0) return;
     *prints = NULL;
-    adopt(guard);
+    adopt(guard, space);
+    summarize(&guard->prints, space, &found);
+    keydir_destroy(*prints);
 
-    const bool is_same = fingerprint_digest_space(&guard->prints, space) == digest;
-    keydir_destroy(is_same ? known : *prints);
-    if (!is_same) *prints = known;
+    kind->is_doubted = found.digest != (uint32_t)kind->digest.note;
+    *prints = kind->is_doubted ? known : found.selected.spaces[space];
+    keydir_destroy(kind->is_doubted ? found.selected.spaces[space] : known);
+    if (found.changing != 0 && !kind->is_doubted)
+        guard_warn(guard, "the libraries or indexes that the last run was changing",
+                   "it stopped before it could record them");
 }
 
 void guard_recall_definitions(struct guard *guard)
 {
-    const uint64_t note = guard->definitions.note;
-    if (note == CHANGING) {
-        guard_adopt_definitions(guard);
-        return;
-    }
-    adopt_if_same(guard, FINGERPRINT_LIBRARIES, adopt_libraries, (uint32_t)(note >> 32));
-    adopt_if_same(guard, FINGERPRINT_INDEXES, adopt_indexes, (uint32_t)note);
+    recall(guard, FINGERPRINT_LIBRARIES);
+    recall(guard, FINGERPRINT_INDEXES);
 }
 
-void guard_announce_definitions(struct guard *guard)
+/* ---- changes --------------------------------------------------------------------------------- */
+
+bool guard_knows_definition(struct guard *guard, struct fingerprint_id id)
 {
-    receipt_set_note(&guard->definitions, CHANGING);
+    const struct guard_definitions *kind = kind_of(guard, id.space);
+    return fingerprint_get(&guard->prints, id).stable != FINGERPRINT_ABSENT ||
+           fingerprint_get(&guard->kept, id).stable != FINGERPRINT_ABSENT ||
+           (kind->is_doubted && is_in(kind->names.note, id, NAMES_BITS));
 }
 
-void guard_record_definitions(struct guard *guard)
+bool guard_may_create(struct guard *guard, struct fingerprint_id id, struct slice name)
 {
-    const uint64_t libraries = fingerprint_digest_space(&guard->prints, FINGERPRINT_LIBRARIES);
-    const uint64_t indexes = fingerprint_digest_space(&guard->prints, FINGERPRINT_INDEXES);
-    receipt_set_note(&guard->definitions, libraries << 32 | indexes);
+    return !guard_knows_definition(guard, id) || guard_may_overwrite_id(guard, id, name);
+}
+
+void guard_expect_change(struct guard *guard, struct fingerprint_id id)
+{
+    kind_of(guard, id.space)->changing |= (uint32_t)filter_of(id, CHANGING_BITS);
+}
+
+/* A conflict is in the digest with a value that no definition has, so the next run finds it again. */
+static void store(struct guard *guard, uint64_t space)
+{
+    struct guard_definitions *kind = kind_of(guard, space);
+    struct summary summary = {.wanted = UINT64_MAX, .changing = kind->changing};
+    if (!target_is_ok(guard->target)) return;
+    summarize(&guard->prints, space, &summary);
+    summary.changing = 0;
+    summarize(&guard->kept, space, &summary);
+    fingerprint_close(&summary.selected);
+
+    receipt_set_note(&kind->names, summary.names);
+    receipt_set_note(&kind->digest, (uint64_t)kind->changing << 32 | summary.digest);
+}
+
+void guard_announce_definitions(struct guard *guard, uint64_t space)
+{
+    if (kind_of(guard, space)->changing != 0) store(guard, space);
+}
+
+void guard_record_definitions(struct guard *guard, uint64_t space)
+{
+    struct guard_definitions *kind = kind_of(guard, space);
+    kind->changing = 0;
+    store(guard, space);
+    kind->is_doubted = false;
 }

@@ -1,83 +1,278 @@
-/* Finds the keys that clients have deleted since a finished import of a source that can change.
+/* Finds out what clients have done since a finished copy of a source that can change.
  *
- * A key that only the source has may also be new there. The inventory, a receipt, therefore has two digests of the
- * imported names: for the keys that can expire, and for the others. If the source still has exactly the names of one
- * class, none of them is new. */
+ * The fingerprints end with the copy, but receipts keep their inventory (inventory.h). If the next run finds keys on
+ * the target that add up to it, those are kvctl's own and none was deleted. Otherwise each key that only the source has
+ * is a conflict, unless the target knows that it has not had this key since. */
 #include "client/kvctl/copy/guard.h"
 
-/* The position of the digest of this key's class in the note. */
-static uint32_t shift_of(struct fingerprint print)
+#include "client/kvctl/copy/inventory.h"
+
+#define DIGEST_BITS 31u /* The low bits of a note. The others are a time. */
+/* Without a doubt, a run reads only this many more keys than the source has. */
+#define SPARE_COUNT 10000u
+#define IMPORT_IDENTITY UINT64_MAX
+
+/* ---- the receipts ---------------------------------------------------------------------------- */
+
+/* All imports of one source and selection share an inventory, so a schedule can alternate between their options. */
+void guard_open_inventory(struct guard *guard)
 {
-    return print.due_s == UINT32_MAX ? 32 : 0;
+    if (!guard->receipt.is_supported) return;
+    if (guard->is_exclusive) {
+        guard->inventory = guard->receipt;
+        return;
+    }
+    receipt_open(&guard->inventory, guard->target, IMPORT_IDENTITY);
+    receipt_open(&guard->start, guard->target, IMPORT_IDENTITY - 1);
 }
 
-struct census {
-    const struct fingerprint_table *counted; /* These keys are skipped; may be NULL. */
-    uint64_t note;
-    uint32_t databases;
-};
-
-static void count_key(void *context, struct fingerprint_id id, struct fingerprint print)
+static struct receipt open_class(const struct guard *guard, uint32_t at)
 {
-    struct census *census = context;
-    if (id.space >= SPACE_DATABASES ||
-        (census->counted != NULL &&
-         fingerprint_get(census->counted, id).stable != FINGERPRINT_ABSENT))
-        return;
-    census->note ^= (uint64_t)fingerprint_digest(id, 0) << shift_of(print);
-    census->databases |= 1u << id.space;
+    char name[TARGET_NAME_SIZE];
+    struct receipt receipt;
+    (void)snprintf(name, sizeof name, "class %u", at);
+    receipt_open_extra(&receipt, &guard->inventory, name);
+    return receipt;
+}
+
+static void store(struct receipt *receipt, uint32_t time_s, uint32_t bits)
+{
+    receipt_prepare(receipt);
+    receipt_commit(receipt, (uint64_t)time_s << DIGEST_BITS | bits);
+}
+
+/* False: a part is missing. */
+static bool load(const struct guard *guard, struct inventory *inventory)
+{
+    *inventory = (struct inventory){.base_s = (uint32_t)(guard->inventory.note >> DIGEST_BITS),
+                                    .used = guard->inventory.note & INT32_MAX};
+    for (uint32_t i = 0; i < INVENTORY_CLASSES; i++) {
+        if ((inventory->used >> i & 1) == 0) continue;
+        const struct receipt receipt = open_class(guard, i);
+        if (!receipt.exists) return false;
+        inventory->classes[i].due_s = (uint32_t)(receipt.note >> DIGEST_BITS);
+        inventory->classes[i].digest = receipt.note & INT32_MAX;
+    }
+    return guard->inventory.exists;
+}
+
+/* A conflict may lack a fingerprint, so its deletion would not show. This makes the inventory match no target. */
+static void add_conflict(void *inventory, struct fingerprint_id id, struct fingerprint print)
+{
+    print.end_s = UINT32_MAX;
+    inventory_add(inventory, id, print);
 }
 
 void guard_record_inventory(struct guard *guard)
 {
-    struct census census = {0};
-    /* A conflict may lack a fingerprint, so the earlier inventory is more complete. */
-    if (!guard->inventory.is_supported ||
-        (guard->inventory.exists && fingerprint_count(&guard->kept) > 0))
-        return;
-    fingerprint_visit(&guard->prints, count_key, &census);
-    receipt_set_note(&guard->inventory, census.note);
+    struct inventory inventory = {.base_s = (uint32_t)(target_now_ms(guard->target) / 1000)};
+    if (!guard->inventory.is_supported || !target_is_ok(guard->target)) return;
+    fingerprint_visit(&guard->prints, inventory_add, &inventory);
+    fingerprint_visit(&guard->leftovers, inventory_add, &inventory);
+    fingerprint_visit(&guard->kept, add_conflict, &inventory);
+
+    /* If kvctl stops in between, the stored fingerprints are still there. */
+    for (uint32_t i = 0; i < INVENTORY_CLASSES; i++) {
+        if ((inventory.used >> i & 1) == 0) continue;
+        struct receipt receipt = open_class(guard, i);
+        store(&receipt, inventory.classes[i].due_s, inventory.classes[i].digest);
+    }
+    store(&guard->inventory, inventory.base_s, inventory.used);
 }
 
-void guard_note_rehearsed(struct guard *guard, const struct guard_write *write, bool exists)
+/* ---- the census ------------------------------------------------------------------------------ */
+
+enum newer_field { WAS_WRITTEN = 1, MAY_BE_DELETED = 3 }; /* In the reply to KV.NEWER. */
+
+/* Sets @answers for @count @keys of one database. They are true if the target cannot tell. */
+static void read_changes(struct guard *guard, const struct receipt *since, enum newer_field field,
+                         const struct verifier_key *keys, uint32_t count, bool *answers)
 {
-    if (write->print.stable != FINGERPRINT_ABSENT)
-        fingerprint_set(exists ? &guard->differing : &guard->missing, write->id, write->print);
+    struct target *target = guard->target;
+    int64_t since_ms = 0;
+    for (uint32_t i = 0; i < count; i++) answers[i] = true;
+    if (!target->is_cluster || count == 0) return;
+    do {
+        target_select(target, keys[0].database);
+        for (uint32_t i = 0; i < count; i++)
+            resp_put_command(&target->redis.out,
+                             TARGET_COMMAND("KV.NEWER", keys[i].key, TARGET_NUMBER(since->id)));
+        (void)target_expect(target, "SELECT");
+        for (uint32_t i = 0; i < count; i++) {
+            const struct resp_node *reply = target_read(target);
+            answers[i] = reply->span <= field || reply[field].integer != 0;
+        }
+    } while (target_retry(target, &since_ms));
 }
+
+void guard_note_rehearsed(struct guard *guard, const struct guard_write *writes, uint32_t count)
+{
+    struct verifier verifier = {.target = guard->target};
+    bool may_be_deleted[VERIFIER_GROUP_COUNT];
+    uint32_t read_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (writes[i].print.stable == FINGERPRINT_ABSENT) continue;
+        verifier.keys[read_count++] = (struct verifier_key){.database = writes[i].id.space,
+                                                            .key = guard_name(guard, &writes[i]),
+                                                            .size = writes[i].print.size,
+                                                            .tag = i};
+    }
+    if (!verifier_read(&verifier, verifier.keys, read_count)) return;
+    read_changes(guard, &guard->receipt, MAY_BE_DELETED, verifier.keys, read_count, may_be_deleted);
+
+    for (uint32_t i = 0; i < read_count; i++) {
+        const struct verifier_key *key = &verifier.keys[i];
+        const struct guard_write *write = &writes[key->tag];
+        struct fingerprint print = write->print;
+        if (print.stable == FINGERPRINT_ANY) print.stable++; /* That would match a missing key. */
+        /* A key that was equal may be visited again, because SCAN has duplicates. */
+        if (fingerprint_get(&guard->prints, write->id).stable != FINGERPRINT_ABSENT) continue;
+        if (verifier_exists(key)) {
+            fingerprint_set(&guard->census.differing, write->id, fingerprint_of(&key->copy));
+        } else if (may_be_deleted[i] && guard->is_repeat) {
+            fingerprint_set(&guard->census.missing, write->id, print);
+        }
+    }
+}
+
+/* ---- the comparison -------------------------------------------------------------------------- */
+
+/* When a key that only the target has was written, relative to the last run. An import may share the target, so it
+ * tries to explain the inventory with the source's keys alone, and then adds these groups one by one. */
+enum period { DURING, BEFORE, AFTER, PERIOD_COUNT };
 
 struct recall {
     struct guard *guard;
-    uint64_t difference; /* Between the two notes. */
-    uint32_t surviving;  /* A database that has lost all keys is being restored again. */
-    bool has_found;
+    struct inventory recorded, found;
+    struct fingerprint_table extras[PERIOD_COUNT];
+    struct verifier verifier;
+    uint32_t expired; /* The classes that were not compared. */
+    bool is_extra;
 };
 
-static void recall_key(void *context, struct fingerprint_id id, struct fingerprint print)
+static void note_extra(void *context, const struct verifier_key *last)
 {
     struct recall *recall = context;
-    if ((uint32_t)(recall->difference >> shift_of(print)) != 0 ||
-        (recall->surviving >> id.space & 1) == 0)
-        return;
-    guard_remember(recall->guard, id, print);
-    recall->has_found = true;
+    struct guard *guard = recall->guard;
+    const struct verifier_key *keys = recall->verifier.keys;
+    const uint32_t count = (uint32_t)(last - keys) + 1;
+    bool follows_start[VERIFIER_GROUP_COUNT];
+    bool follows_end[VERIFIER_GROUP_COUNT];
+    if (!last->is_last) return;
+    read_changes(guard, &guard->start, WAS_WRITTEN, keys, count, follows_start);
+    read_changes(guard, &guard->inventory, WAS_WRITTEN, keys, count, follows_end);
+    for (uint32_t i = 0; i < count; i++) {
+        const enum period period = follows_end[i] ? AFTER : follows_start[i] ? DURING : BEFORE;
+        fingerprint_set(&recall->extras[period], fingerprint_id_of(keys[i].database, keys[i].key),
+                        fingerprint_of(&keys[i].copy));
+    }
 }
 
-bool guard_recall_deleted(struct guard *guard)
+/* Reads at most @limit of the keys that only the target has. */
+static void read_extras(struct recall *recall, uint64_t limit)
 {
-    struct census census = {0};
-    struct recall recall = {.guard = guard};
-    if (fingerprint_count(&guard->missing) > 0) {
-        fingerprint_visit(&guard->prints, count_key, &census);
-        census.counted = &guard->prints;
-        fingerprint_visit(&guard->differing, count_key, &census);
-        recall.surviving = census.databases;
-        fingerprint_visit(&guard->missing, count_key, &census);
-
-        recall.difference = census.note ^ guard->inventory.note;
-        fingerprint_visit(&guard->missing, recall_key, &recall);
+    struct guard *guard = recall->guard;
+    struct verifier *verifier = &recall->verifier;
+    struct target_scan scan = {.target = guard->target, .is_optional = true};
+    verifier->target = guard->target;
+    verifier->visit = note_extra;
+    verifier->context = recall;
+    while (limit > 0 && target_scan_next(&scan)) {
+        const struct fingerprint_id id = fingerprint_id_of(scan.database, scan.key);
+        if (fingerprint_get(&guard->prints, id).stable != FINGERPRINT_ABSENT ||
+            fingerprint_get(&guard->census.differing, id).stable != FINGERPRINT_ABSENT)
+            continue;
+        if (verifier->keys[0].database != scan.database) verifier_flush(verifier);
+        verifier_add(verifier, &(struct verifier_key){.database = scan.database, .key = scan.key});
+        limit--;
     }
-    fingerprint_close(&guard->differing);
-    fingerprint_close(&guard->missing);
-    guard->checks_inventory = false;
-    return recall.has_found;
+    verifier_flush(verifier);
+    target_scan_close(&scan);
+}
+
+/* An import leaves what the inventory no longer covers to the revisions. An export has no other evidence. */
+static void adopt_key(void *context, struct fingerprint_id id, struct fingerprint print)
+{
+    struct recall *recall = context;
+    struct guard *guard = recall->guard;
+    const uint32_t classes = inventory_classes_of(&recall->recorded, print) |
+                             1u << INVENTORY_FIELDS;
+    if (recall->is_extra && !guard->target->import->prunes) {
+        fingerprint_set(&guard->leftovers, id, print);
+    } else if (guard->is_exclusive || (classes & recall->expired) == 0) {
+        guard_remember(guard, id, print);
+    }
+}
+
+static bool matches(const struct recall *recall)
+{
+    return inventory_matches(&recall->recorded, &recall->found,
+                             target_now_ms(recall->guard->target));
+}
+
+/* Returns false if no set of keys adds up to the inventory. */
+static bool adopt_matching(struct recall *recall, bool has_doubt)
+{
+    struct guard *guard = recall->guard;
+    uint32_t count = 0;
+    recall->found.base_s = recall->recorded.base_s;
+    fingerprint_visit(&guard->prints, inventory_add, &recall->found);
+    fingerprint_visit(&guard->census.differing, inventory_add, &recall->found);
+    if (guard->is_exclusive || !matches(recall))
+        read_extras(recall,
+                    has_doubt ? UINT64_MAX : fingerprint_count(&guard->prints) + SPARE_COUNT);
+    while (count < PERIOD_COUNT && (guard->is_exclusive || !matches(recall)))
+        fingerprint_visit(&recall->extras[count++], inventory_add, &recall->found);
+    if (!matches(recall)) return false;
+
+    recall->expired = inventory_expired(&recall->recorded, target_now_ms(guard->target));
+    fingerprint_visit(&guard->census.differing, adopt_key, recall);
+
+    /* Among the keys of others, the next run could not pick out the leftovers. */
+    uint64_t other_count = 0;
+    for (uint32_t i = count; i < PERIOD_COUNT; i++)
+        other_count += fingerprint_count(&recall->extras[i]);
+    recall->is_extra = true;
+    for (uint32_t i = 0; i < count && (other_count == 0 || guard->target->import->prunes); i++)
+        fingerprint_visit(&recall->extras[i], adopt_key, recall);
+    return true;
+}
+
+static void warn_of_expiry(struct recall *recall)
+{
+    struct guard *guard = recall->guard;
+    const struct fingerprint now = {.end_s = (uint32_t)(target_now_ms(guard->target) / 1000)};
+    const uint32_t remaining = ~(inventory_classes_of(&recall->recorded, now) - 1);
+    if ((recall->expired & remaining & ~(1u << INVENTORY_FIELDS)) != 0 &&
+        (guard->is_exclusive || fingerprint_count(&guard->census.missing) > 0))
+        guard_warn(guard, "the keys that are next to expire",
+                   "similar ones have expired since the last run");
+    if (guard->is_exclusive && (recall->expired >> INVENTORY_FIELDS & 1) != 0)
+        guard_warn(guard, "hash fields with a TTL", "some have expired since the last run");
+}
+
+/* A database that has lost all of the source's keys is being restored again. */
+static void assume_deleted(void *context, struct fingerprint_id id, struct fingerprint print)
+{
+    struct guard *guard = context;
+    if (guard->prints.spaces[id.space] != NULL || guard->census.differing.spaces[id.space] != NULL)
+        guard_remember(guard, id, print);
+}
+
+bool guard_recall_inventory(struct guard *guard)
+{
+    struct guard_census *census = &guard->census;
+    if (!census->is_due) return false;
+    struct recall recall = {.guard = guard};
+    const bool has_doubt = census->has_newer || fingerprint_count(&census->missing) > 0;
+    const bool is_intact = load(guard, &recall.recorded) && adopt_matching(&recall, has_doubt);
+    if (is_intact && has_doubt) warn_of_expiry(&recall);
+    if (!is_intact) fingerprint_visit(&census->missing, assume_deleted, guard);
+
+    const bool repeats = is_intact ? census->has_newer : has_doubt;
+    for (uint32_t i = 0; i < PERIOD_COUNT; i++) fingerprint_close(&recall.extras[i]);
+    fingerprint_close(&census->differing);
+    fingerprint_close(&census->missing);
+    *census = (struct guard_census){0};
+    return repeats;
 }

@@ -12,6 +12,42 @@ static bool has_code(struct slice libraries, struct slice code)
     return false;
 }
 
+/* Returns the number of the @source's libraries that a client has deleted. */
+static uint64_t find_deleted(struct guard *guard, struct slice source,
+                             const struct fingerprint_table *present)
+{
+    uint64_t count = 0;
+    for (struct reader in = reader_of(source); in.at != in.end; (void)reader_sized(&in)) {
+        const struct slice name = reader_sized(&in);
+        const struct fingerprint_id id = fingerprint_id_of(FINGERPRINT_LIBRARIES, name);
+        if (fingerprint_get(present, id).stable != FINGERPRINT_ABSENT) continue;
+        if (guard_may_create(guard, id, name)) {
+            guard_expect_change(guard, id);
+        } else {
+            fingerprint_set(&guard->newer_libraries, id,
+                            (struct fingerprint){.stable = FINGERPRINT_ANY});
+            count++;
+        }
+    }
+    return count;
+}
+
+/* Forgets the libraries that are gone, unless that is a conflict. */
+static void forget_absent(struct guard *guard, const struct fingerprint_table *present)
+{
+    struct fingerprint_table known = {0};
+    struct buf list = {0};
+    known.spaces[FINGERPRINT_LIBRARIES] = guard->prints.spaces[FINGERPRINT_LIBRARIES];
+    fingerprint_list(&known, &list);
+    const struct fingerprint_id *ids = (void *)list.data;
+    for (uint64_t i = 0; i < list.size / sizeof *ids; i++) {
+        if (fingerprint_get(present, ids[i]).stable == FINGERPRINT_ABSENT &&
+            fingerprint_get(&guard->newer_libraries, ids[i]).stable == FINGERPRINT_ABSENT)
+            guard_remember(guard, ids[i], (struct fingerprint){0});
+    }
+    buf_close(&list);
+}
+
 uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, bool prunes)
 {
     struct ctl_import *import = guard->target->import;
@@ -23,25 +59,27 @@ uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, b
         TARGET_COMMAND("FUNCTION", slice_text("LIST"), slice_text("WITHCODE")));
     if (list->kind != RESP_ARRAY) return 0;
 
-    /* Only the fingerprints of libraries that still exist are carried over. */
-    struct fingerprint_table known = {0};
-    known.spaces[FINGERPRINT_LIBRARIES] = guard->prints.spaces[FINGERPRINT_LIBRARIES];
-    guard->prints.spaces[FINGERPRINT_LIBRARIES] = NULL;
-
+    struct fingerprint_table present = {0};
     for (const struct resp_node *at = list + 1; at < list + list->span; at += at->span) {
         const struct slice name = ctl_redis_field(at, "library_name")->text;
         const struct slice code = ctl_redis_field(at, "library_code")->text;
         const struct fingerprint_id id = fingerprint_id_of(FINGERPRINT_LIBRARIES, name);
         const struct fingerprint print = {.stable = hash64(code.data, code.size)};
-        if (source == NULL || has_code(*source, code) ||
-            fingerprint_get(&known, id).stable == print.stable) {
+        fingerprint_set(&present, id, print);
+        if (source == NULL || has_code(*source, code)) {
             guard_remember(guard, id, print);
+            continue;
+        }
+        if (fingerprint_get(&guard->prints, id).stable == print.stable) {
+            guard_expect_change(guard, id);
             continue;
         }
         fingerprint_set(&guard->newer_libraries, id, print);
         conflict_count += prunes && !guard_may_change_library(guard, name);
     }
-    fingerprint_close(&known);
+    if (source != NULL) conflict_count += find_deleted(guard, *source, &present);
+    forget_absent(guard, &present);
+    fingerprint_close(&present);
     return conflict_count;
 }
 
@@ -50,4 +88,9 @@ bool guard_may_change_library(struct guard *guard, struct slice name)
     const struct fingerprint_id id = fingerprint_id_of(FINGERPRINT_LIBRARIES, name);
     return fingerprint_get(&guard->newer_libraries, id).stable == FINGERPRINT_ABSENT ||
            guard_may_overwrite(guard, FINGERPRINT_LIBRARIES, name);
+}
+
+void guard_forget_library(struct guard *guard, struct slice name)
+{
+    guard_remember(guard, fingerprint_id_of(FINGERPRINT_LIBRARIES, name), (struct fingerprint){0});
 }

@@ -83,7 +83,19 @@ static void encode_records(struct guard *guard, struct buf *records)
     const struct guard_write *writes = (void *)guard->writes.data;
     for (uint64_t i = 0; guard->remembers && i < guard->writes.size / sizeof *writes; i++)
         fingerprint_encode(records, writes[i].id, writes[i].print);
-    log->queued.record_count = records->size / FINGERPRINT_RECORD_SIZE;
+}
+
+static void encode_note(void *records, struct fingerprint_id id, struct fingerprint print)
+{
+    fingerprint_encode(records, id, print);
+}
+
+/* A batch with a flush deletes the log. The notes keep the next run from taking that for an older release's work. */
+static void encode_notes(struct guard *guard, struct buf *records)
+{
+    struct fingerprint_table notes = {0};
+    notes.spaces[FINGERPRINT_NOTES] = guard->prints.spaces[FINGERPRINT_NOTES];
+    fingerprint_visit(&notes, encode_note, records);
 }
 
 void guard_log_queue(struct guard *guard)
@@ -94,11 +106,12 @@ void guard_log_queue(struct guard *guard)
     struct buf records = {0};
     const struct slice name = guard_log_name(target, text);
     memset(&log->queued, 0, sizeof log->queued);
-    if (!guard->persists || target->has_flush) return;
+    if (!guard->persists) return;
     /* The marker of an abandoned copy may have been deleted without its log. */
     if (target->marker[0] == 0) guard_log_queue_deletion(guard);
 
-    encode_records(guard, &records);
+    (target->has_flush ? encode_notes : encode_records)(guard, &records);
+    log->queued.record_count = records.size / FINGERPRINT_RECORD_SIZE;
     const uint64_t fitting = target->import->value_size_max / FINGERPRINT_RECORD_SIZE;
     const uint64_t step = FINGERPRINT_RECORD_SIZE * (fitting > 0 && fitting < ELEMENT_RECORD_COUNT
                                                          ? fitting
@@ -130,11 +143,21 @@ void guard_log_advance(struct guard *guard)
 
     /* A batch with a flush has deleted the log. Otherwise the old records stay until all new ones are stored. */
     if (guard->target->has_flush) {
-        reset(log);
+        log->unsaved.size = 0;
+        log->element_count = log->queued.element_count;
     } else if (log->record_count <= 2 * fingerprint_count(&guard->prints) + SPARE_COUNT) {
         return;
     }
     log->obsolete_count = log->element_count;
     log->record_count = 0;
     fingerprint_list(&guard->prints, &log->unsaved);
+}
+
+void guard_log_save(struct guard *guard)
+{
+    for (uint64_t before = UINT64_MAX;
+         guard->log.unsaved.size > 0 && guard->log.unsaved.size < before;) {
+        before = guard->log.unsaved.size;
+        (void)target_commit(guard->target, NULL); /* A failure is sticky. */
+    }
 }

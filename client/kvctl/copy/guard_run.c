@@ -47,17 +47,19 @@ void guard_mark_progress(struct guard *guard)
 bool guard_claim(struct guard *guard, uint64_t identity)
 {
     struct target *target = guard->target;
+    receipt_open(&guard->receipt, target, identity);
+    /* Only --prune can repeat a finished export, so no other writes to its source needlessly. */
+    if (!target->is_cluster && !target->import->prunes && !guard->receipt.exists)
+        guard->receipt.is_supported = false;
+    guard_open_definitions(guard);
+    if (guard->persists) guard_open_inventory(guard);
     if (target->is_cluster) {
-        receipt_open(&guard->receipt, target, identity);
-        receipt_open_extra(&guard->definitions, &guard->receipt, "definitions");
-        if (guard->remembers && !guard->is_exclusive)
-            receipt_open_extra(&guard->inventory, &guard->receipt, "inventory");
         guard->revision = receipt_read_revision(&guard->receipt);
         /* The revision must then last until the next run. */
         guard->persists |= !guard->receipt.is_supported && !guard->is_exclusive;
     }
     target->guard = guard;
-    const bool has_marker = target_claim(target);
+    const bool has_marker = guard->is_resumed = target_claim(target);
     guard_log_load(guard);
     if (guard_get_note(guard, REVISION_NOTE) != 0)
         guard->revision = guard_get_note(guard, REVISION_NOTE);
@@ -70,9 +72,16 @@ bool guard_claim(struct guard *guard, uint64_t identity)
     guard->age = guard->is_exclusive || was_equal ? GUARD_ALL_NEWER : age_of_import(guard);
 
     const bool overwrites = conflict_may_write(target->import->choice, true);
-    guard->checks_inventory = guard->receipt.exists && guard->inventory.exists && !has_marker &&
-                              !overwrites;
-    if (overwrites || (!guard->is_repeat && !guard->is_exclusive)) {
+    /* A first run with other options takes a census only to pass on the leftovers. */
+    guard->census.is_due = (guard->inventory.exists ||
+                            (guard->receipt.exists && guard->inventory.is_supported)) &&
+                           !has_marker && !overwrites && !guard->is_exclusive;
+    const bool lacks_record = !guard->is_exclusive && !guard->receipt.exists &&
+                              guard->log.record_count == 0;
+    if (lacks_record && has_marker)
+        guard_warn(guard, "what the interrupted run has copied",
+                   "that run has left no record of it");
+    if (overwrites || lacks_record) {
         guard_adopt_definitions(guard);
     } else {
         guard_recall_definitions(guard);
@@ -96,7 +105,7 @@ bool guard_rehearse(struct guard *guard, void (*run)(void *context), void *conte
 {
     struct target *target = guard->target;
     struct ctl_import *import = target->import;
-    if (doubt == NULL && !guard->checks_inventory &&
+    if (doubt == NULL && !guard->census.is_due &&
         (import->choice != CONFLICT_NO_CHOICE || import->is_dry_run))
         return target_is_ok(target);
     if (target->batch.count > 0) (void)target_commit(target, NULL); /* A failure is sticky. */
@@ -104,11 +113,11 @@ bool guard_rehearse(struct guard *guard, void (*run)(void *context), void *conte
     const struct ctl_import before = *import;
     guard->is_rehearsal = import->is_dry_run = true;
     target->keeps_status = !before.is_dry_run;
-    do { /* A second pass names the deleted keys. */
+    do { /* A second pass names the conflicts. */
         guard->loss_count = 0;
         run(context);
         (void)target_commit(target, NULL);
-    } while (guard_recall_deleted(guard));
+    } while (guard_recall_inventory(guard));
     guard->is_rehearsal = target->keeps_status = false;
     import->is_dry_run = before.is_dry_run;
     import->copied_count = before.copied_count;
@@ -127,9 +136,18 @@ void guard_begin(struct guard *guard, uint64_t note)
 {
     struct ctl_import *import = guard->target->import;
     CHECK(!guard->is_exclusive);
-    if (import->is_dry_run || !target_is_ok(guard->target) ||
-        (guard->receipt.exists && !conflict_may_write(import->choice, true)))
-        return;
+    if (import->is_dry_run || !target_is_ok(guard->target)) return;
+    if (!guard->is_resumed) {
+        receipt_prepare(&guard->start);
+        receipt_commit(&guard->start, 0);
+    }
+    if (guard->receipt.exists && !conflict_may_write(import->choice, true)) return;
+
+    /* A run that resumes this one must know which definitions were there first. */
+    if (!guard->is_repeat) {
+        guard_record_definitions(guard, FINGERPRINT_LIBRARIES);
+        guard_record_definitions(guard, FINGERPRINT_INDEXES);
+    }
 
     /* A resumed copy may have conflicts that a new receipt would hide. */
     const bool keeps_revision = guard->is_repeat && import->choice == CONFLICT_KEEP_NEWER;
@@ -140,10 +158,7 @@ void guard_begin(struct guard *guard, uint64_t note)
     guard->age = age_of_import(guard);
     if (guard->receipt.exists) return;
     guard_set_note(guard, REVISION_NOTE, guard->revision);
-    if (target_is_ok(guard->target))
-        ctl_note(import->ctl, &import->progress,
-                 "warning: the cluster has not recorded this import, so repeating it can "
-                 "replace newer writes; that needs release 0.6 and +set +exists");
+    guard_warn_of_no_receipt(guard);
 }
 
 /* The next --prune would delete a key that a client has created since this one. */
@@ -164,6 +179,35 @@ void guard_renew_receipt(struct guard *guard, uint64_t note)
     if (fingerprint_count(&guard->kept) + import->changed_count == 0 &&
         !(import->prunes && has_unknown_key(guard)))
         receipt_commit(&guard->receipt, note);
+}
+
+static void note_once(struct guard *guard, const char *text)
+{
+    struct ctl_import *import = guard->target->import;
+    if (!conflict_may_write(import->choice, true) && ctl_import_is_first_report(import, text))
+        ctl_note(import->ctl, &import->progress, "%s", text);
+}
+
+void guard_warn(struct guard *guard, const char *what, const char *why)
+{
+    char text[CTL_IMPORT_WHY_SIZE];
+    (void)snprintf(text, sizeof text, "warning: kvctl can miss a client's write to %s, because %s",
+                   what, why);
+    note_once(guard, text);
+}
+
+void guard_warn_of_no_receipt(struct guard *guard)
+{
+    if (target_is_ok(guard->target) && !guard->target->import->is_dry_run)
+        note_once(guard,
+                  "warning: the cluster has not recorded this command, so repeating it can "
+                  "replace newer writes; that needs release 0.6 and +set +exists ~kvctl-import:*");
+}
+
+void guard_note_first_run(struct guard *guard)
+{
+    note_once(guard, "no earlier run of this command is on record, so it replaces the target's "
+                     "keys, whoever wrote them");
 }
 
 void guard_require_choice(struct guard *guard)
@@ -187,14 +231,19 @@ void guard_require_choice(struct guard *guard)
 void guard_finish(struct guard *guard)
 {
     guard_require_choice(guard);
-    guard_record_definitions(guard);
+    guard_record_definitions(guard, FINGERPRINT_LIBRARIES);
+    guard_record_definitions(guard, FINGERPRINT_INDEXES);
     guard_record_inventory(guard);
+    if (!guard->target->is_cluster && guard->target->import->prunes && !guard->inventory.exists)
+        guard_warn_of_no_receipt(guard);
 }
 
 void guard_close(struct guard *guard)
 {
     fingerprint_close(&guard->prints);
     fingerprint_close(&guard->kept);
+    fingerprint_close(&guard->leftovers);
+    buf_close(&guard->alias_holders);
     fingerprint_close(&guard->newer_libraries);
     buf_close(&guard->log.unsaved);
     buf_close(&guard->writes);

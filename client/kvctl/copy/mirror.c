@@ -52,6 +52,7 @@ void mirror_commit(struct mirror *mirror)
     const bool has_flush = mirror->target.has_flush;
     if (!mirror_is_ok(mirror) || !target_commit(&mirror->target, &checkpoint)) return;
     mirror_renew_receipt(mirror, has_flush);
+    if (has_flush) guard_log_save(&mirror->guard);
     mirror->import->revision = replay_revision(mirror->shards[0]->replay);
     mirror->import->time_ms = checkpoint.time_ms;
 }
@@ -165,7 +166,7 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
     mirror->import->revision = revision_of(checkpoint->index, UINT16_MAX);
     mirror->import->time_ms = checkpoint->time_ms;
     mirror_copy_indexes(mirror, true);
-    guard_record_definitions(&mirror->guard);
+    guard_record_definitions(&mirror->guard, FINGERPRINT_LIBRARIES);
     return true;
 }
 
@@ -332,7 +333,6 @@ void mirror_run(struct mirror *mirror)
     if (is_standby && mirror_is_ok(mirror)) mirror_finish_standby(mirror);
     if (!mirror->copy.is_exclusive && mirror_is_ok(mirror)) mirror_verify(mirror);
     (void)mirror_is_ok(mirror); /* That reports an error of the source. */
-    if (import->is_export) mirror_record_export(mirror);
     target_finish(target, is_standby);
     if (is_standby) mirror_record_exit(mirror);
     if (is_standby && import->exit == CTL_DONE)

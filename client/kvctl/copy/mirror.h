@@ -134,7 +134,7 @@ bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_i
 void mirror_init_copy(struct mirror *mirror);
 /* Copies the function libraries and search indexes. With @prunes, this deletes what the source lacks. */
 void mirror_copy_definitions(struct mirror *mirror, bool prunes);
-/* Fails a standby's import if that would replace a client's. */
+/* Reports the conflicts that this would have in an export or a standby. */
 void mirror_check_definitions(struct mirror *mirror);
 /* Makes the target equal to the dataset, if there is room. @is_first: kvctl has only just started. */
 void mirror_copy(struct mirror *mirror, bool is_first);
@@ -149,7 +149,7 @@ void mirror_verify(struct mirror *mirror);
 /* Like guard_claim(). Fails the import if the standby is fenced. */
 bool mirror_claim(struct mirror *mirror, bool is_first);
 /* For a restarted follower. The first takes the loaded state for what it has written, and fails the import if a client
- * has written since. The second is for an archive that lacks that state, and relies on revisions. */
+ * has written since. The second is for an archive that lacks that state, and relies on the marker's digest. */
 void mirror_assume_keys(struct mirror *mirror);
 void mirror_survey_standby(struct mirror *mirror);
 /* Call once nothing stands in the way of a copy, or of resuming. */
@@ -163,8 +163,6 @@ void mirror_forget_key(struct mirror *mirror, uint32_t database, struct slice ke
 void mirror_refresh_fingerprints(struct mirror *mirror);
 /* Call after each commit, so that a standby's receipt follows its last key. A flush may have deleted receipts. */
 void mirror_renew_receipt(struct mirror *mirror, bool has_flushed);
-/* Call after the verification. */
-void mirror_record_export(struct mirror *mirror);
 
 /* ---- mirror_index.c: search indexes ---------------------------------------------------------- */
 

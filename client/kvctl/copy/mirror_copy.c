@@ -209,10 +209,12 @@ static void restore_libraries(struct mirror *mirror, struct slice stored, bool p
     rdb_function_seal(&payload);
 
     if (mirror->guard.is_exclusive) guard_require_choice(&mirror->guard);
+    guard_announce_definitions(&mirror->guard, FINGERPRINT_LIBRARIES);
     (void)target_call(&mirror->target, 0,
                       TARGET_COMMAND("FUNCTION", slice_text("RESTORE"), buf_slice(&payload),
                                      slice_text(flushes ? "FLUSH" : "REPLACE")));
-    (void)read_libraries(mirror, stored, false); /* That records the new ones. */
+    (void)read_libraries(mirror, stored, false); /* That adopts the new ones. */
+    guard_record_definitions(&mirror->guard, FINGERPRINT_LIBRARIES);
     buf_close(&payload);
 }
 
@@ -236,7 +238,7 @@ static void copy_libraries(struct mirror *mirror, bool prunes)
 
 void mirror_check_definitions(struct mirror *mirror)
 {
-    if (!mirror->is_standby) return;
+    if (!mirror->guard.is_exclusive) return;
     check_libraries(mirror);
     mirror_check_indexes(mirror);
 }
@@ -244,11 +246,9 @@ void mirror_check_definitions(struct mirror *mirror)
 /* Definitions are sent before their transaction, so those of a killed follower can be ahead of its marker. */
 void mirror_copy_definitions(struct mirror *mirror, bool prunes)
 {
-    mirror_check_definitions(mirror);
-    if (mirror->is_standby) guard_announce_definitions(&mirror->guard);
+    if (mirror->is_standby) mirror_check_definitions(mirror);
     copy_libraries(mirror, prunes);
     mirror_copy_indexes(mirror, prunes);
-    guard_record_definitions(&mirror->guard);
 }
 
 static void adopt_offsets(struct mirror *mirror)
@@ -265,8 +265,9 @@ static void adopt_offsets(struct mirror *mirror)
 static bool rehearse(struct mirror *mirror, bool is_first)
 {
     struct copy *copy = &mirror->copy;
-    const bool may_conflict = copy->is_exclusive ? copy->prunes && !mirror->replaces_target
-                                                 : mirror->guard.is_repeat;
+    const bool may_conflict = copy->is_exclusive
+                                  ? copy->prunes && !mirror->replaces_target
+                                  : mirror->guard.is_repeat || mirror->guard.census.is_due;
     const char *doubt = is_first ? copy_doubt(copy) : NULL;
     if (copy->is_exclusive && may_conflict &&
         mirror_checkpoint(mirror).index < mirror->target.checkpoint.index)

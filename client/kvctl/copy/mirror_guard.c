@@ -7,7 +7,7 @@
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/hash.h"
 
-#define PRUNES_NOTE "prunes"
+#define MODE_NOTE "mode"
 #define PRUNES_BIT                                                                                 \
     UINT64_C(1) /* In the note of a standby's receipt. The other bits identify the checkpoint. */
 /* To check a patch, the whole key is read on both sides. These limit that work for keys that are not small. */
@@ -17,48 +17,10 @@
 #define BURST_MS 2000
 #define ELEMENT_SIZE_ASSUMED 32u
 
+/* The last run of an export. It stores this note after the fingerprints of all keys that it has found. */
+enum mode { MODE_UNKNOWN, MODE_PLAIN, MODE_PRUNES };
+
 static const struct fingerprint any = {.stable = FINGERPRINT_ANY};
-
-/* ---- finished exports ------------------------------------------------------------------------ */
-
-/* Redis has no place for a receipt, so the source keeps it. The note describes the keys that the export has left. */
-static const struct kv_reply *call_source(struct mirror *mirror, const char *command,
-                                          const char *word, const uint64_t *note)
-{
-    const struct ctl_import *import = mirror->import;
-    const char *address = mirror->target.url.address;
-    const uint64_t seed = hash64(import->name, strlen(import->name)) +
-                          ctl_import_state_database(import);
-    const struct slice id = TARGET_NUMBER(hash64_seeded(address, strlen(address), seed) &
-                                          RECEIPT_NUMBER_MASK);
-    const struct slice last = TARGET_NUMBER(note != NULL ? *note : 0);
-    const struct kv_bytes args[] = {kv_text(command), kv_text(word), kv_bytes_of(id.data, id.size),
-                                    kv_bytes_of(last.data, last.size)};
-    const struct kv_reply *reply = NULL;
-    /* These commands can be retried like reads. */
-    return kv_command(import->ctl->kv, KV_READ, args, note != NULL ? 4 : 3, &reply) == KV_OK ? reply
-                                                                                             : NULL;
-}
-
-void mirror_record_export(struct mirror *mirror)
-{
-    struct ctl_import *import = mirror->import;
-    if (!import->prunes || !mirror_is_ok(mirror)) return;
-    const uint64_t summary = fingerprint_summary(&mirror->guard.prints);
-    if (call_source(mirror, "KV.RECEIPT", "PREPARE", NULL) == NULL ||
-        call_source(mirror, "KV.RECEIPT", "COMMIT", &summary) == NULL)
-        ctl_note(
-            import->ctl, &import->progress,
-            "warning: the cluster has not recorded this export, so repeating it would replace "
-            "newer writes on the target; that needs release 0.6 and +set +exists ~kvctl-import:*");
-}
-
-static bool has_changed_since_export(struct mirror *mirror)
-{
-    const struct kv_reply *reply = call_source(mirror, "KV.NEWER", mirror->import->name, NULL);
-    return reply != NULL && reply->count == 2 && reply->items[1].integer >= 0 &&
-           !fingerprint_matches_summary(&mirror->guard.prints, (uint64_t)reply->items[1].integer);
-}
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
@@ -66,6 +28,10 @@ static bool has_changed_since_export(struct mirror *mirror)
 static uint64_t identity_of(const struct mirror *mirror)
 {
     const struct source_set *set = mirror->set;
+    const char *address = mirror->target.url.address;
+    if (mirror->is_standby) return 0;
+    if (!mirror->target.is_cluster) return hash64(address, strlen(address));
+
     uint64_t identity = mirror->point_hash + mirror->import->prunes +
                         (mirror->resumes_ttls ? 2 : 0);
     if (mirror->is_archive) return identity;
@@ -75,22 +41,40 @@ static uint64_t identity_of(const struct mirror *mirror)
     return identity;
 }
 
-/* Adding --prune to the command is the instruction to replace the target's data. Repeating it is not. */
-static void accept_prune(struct mirror *mirror, bool has_marker)
+static void adopt_target(struct mirror *mirror)
 {
     struct guard *guard = &mirror->guard;
-    const uint64_t has_pruned = mirror->is_standby ? guard->receipt.note & PRUNES_BIT
-                                                   : guard_get_note(guard, PRUNES_NOTE);
-    if (has_pruned != 0 && !conflict_may_write(mirror->import->choice, true)) return;
-
     /* The stored fingerprints of keys that clients have deleted must go too. */
     if (guard->persists) fingerprint_list(&guard->prints, &guard->log.unsaved);
     fingerprint_close(&guard->prints);
     guard->age = GUARD_NONE_NEWER;
-    guard_survey(guard);
+    guard_survey(guard, false);
+    if (fingerprint_count(&guard->prints) > 0) guard_note_first_run(guard);
     guard_adopt_definitions(guard);
-    mirror->replaces_target = mirror->is_standby || has_marker || !has_changed_since_export(mirror);
-    if (!mirror->replaces_target) fingerprint_close(&guard->prints);
+}
+
+/* Adding --prune to the command is the instruction to replace the target's data. Repeating it is not. */
+static void accept_prune(struct mirror *mirror, bool has_marker)
+{
+    struct guard *guard = &mirror->guard;
+    const uint64_t mode = guard_get_note(guard, MODE_NOTE);
+    const bool has_finished = mode == MODE_UNKNOWN && guard->inventory.exists;
+    bool may_have_pruned = has_finished || mode == MODE_PRUNES;
+    if (mirror->is_standby)
+        may_have_pruned = guard->receipt.exists ? (guard->receipt.note & PRUNES_BIT) != 0
+                                                : has_marker;
+
+    mirror->replaces_target = conflict_may_write(mirror->import->choice, may_have_pruned);
+    guard->census.is_due = has_finished && !mirror->replaces_target;
+    if (mirror->replaces_target) adopt_target(mirror);
+}
+
+static bool target_has_key(struct mirror *mirror)
+{
+    struct target_scan scan = {.target = &mirror->target};
+    const bool has_key = target_scan_next(&scan);
+    target_scan_close(&scan);
+    return has_key;
 }
 
 static void fail_as_fenced(struct mirror *mirror)
@@ -122,8 +106,18 @@ bool mirror_claim(struct mirror *mirror, bool is_first)
     guard->is_exclusive = mirror->follows || !target->is_cluster;
     guard->remembers = guard->is_exclusive || mirror->is_archive || mirror->resumes_ttls;
     guard->persists = guard->remembers && !mirror->is_standby;
-    const bool has_marker = guard_claim(guard, guard->is_exclusive ? 0 : identity_of(mirror));
-    if (guard->is_exclusive && import->prunes) accept_prune(mirror, has_marker);
+    const bool has_marker = guard_claim(guard, identity_of(mirror));
+    if (!guard->is_exclusive) return has_marker;
+
+    /* A target that has lost everything, like a restarted Redis, is being restored again. */
+    if (!has_marker && (guard->libraries.is_doubted || guard->indexes.is_doubted) &&
+        !target_has_key(mirror))
+        guard->libraries.is_doubted = guard->indexes.is_doubted = false;
+    if (import->prunes) {
+        accept_prune(mirror, has_marker);
+    } else if (has_marker && guard->persists && guard->log.record_count == 0) {
+        adopt_target(mirror); /* An older release has begun this export. */
+    }
     if (target->previous_state == STANDBY_FENCED && !mirror->replaces_target)
         fail_as_fenced(mirror);
     return has_marker;
@@ -135,10 +129,13 @@ void mirror_begin_writing(struct mirror *mirror)
     if (!guard->is_exclusive) {
         guard_begin(guard, 0);
     } else if (!mirror->is_standby) {
-        guard_set_note(guard, PRUNES_NOTE, mirror->import->prunes);
+        guard_set_note(guard, MODE_NOTE, mirror->import->prunes ? MODE_PRUNES : MODE_PLAIN);
+        guard_log_save(guard);
     } else {
         guard->changed = GUARD_ALL_DATABASES; /* All keys have just been checked. */
+        guard_start_tally(guard);
         mirror_renew_receipt(mirror, false);
+        if (mirror->import->prunes && !guard->receipt.exists) guard_warn_of_no_receipt(guard);
     }
     mirror_raise_tokens(mirror);
 }
@@ -156,8 +153,9 @@ void mirror_renew_receipt(struct mirror *mirror, bool has_flushed)
     if (!mirror->is_standby) return;
     if (has_flushed) {
         guard->changed = GUARD_ALL_DATABASES;
-        guard->definitions.exists = false;
-        guard_record_definitions(guard);
+        guard_open_definitions(guard);
+        guard_record_definitions(guard, FINGERPRINT_LIBRARIES);
+        guard_record_definitions(guard, FINGERPRINT_INDEXES);
     }
 
     guard->receipt.omitted = ~guard->changed;
@@ -182,6 +180,14 @@ static struct fingerprint_id id_of(const struct mirror *mirror, uint32_t databas
     return fingerprint_id_of(ctl_import_target(mirror->import, database), key);
 }
 
+/* Without receipts, only the marker describes the definitions. That of an older release does not. */
+static bool has_other_definitions(const struct mirror *mirror)
+{
+    const uint32_t recorded = mirror->target.previous_digest.definitions;
+    return !mirror->guard.receipt.exists && recorded != 0 &&
+           recorded != guard_digest(&mirror->guard, false).definitions;
+}
+
 void mirror_assume_keys(struct mirror *mirror)
 {
     const enum standby_state previous = mirror->target.previous_state;
@@ -196,27 +202,45 @@ void mirror_assume_keys(struct mirror *mirror)
     if ((previous == STANDBY_FINISHED || previous == STANDBY_VERIFYING) &&
         !conflict_may_write(mirror->import->choice, !mirror_has_same_indexes(mirror)))
         fail_as_fenced(mirror);
+    if (!conflict_may_write(mirror->import->choice, has_other_definitions(mirror)))
+        fail_as_fenced(mirror);
     guard_audit(&mirror->guard, GUARD_ALL_DATABASES);
+}
+
+static enum guard_age age_of_standby(const struct mirror *mirror)
+{
+    const struct guard *guard = &mirror->guard;
+    const bool has_receipt = guard->receipt.exists && mirror->target.checkpoint.index != 0;
+    const bool is_current = (guard->receipt.note & ~PRUNES_BIT) == checkpoint_note(mirror);
+    if (has_receipt && (is_current || guard->revision == 0)) return GUARD_BY_RECEIPT;
+    return guard->revision != 0 ? GUARD_BY_REVISION : GUARD_NONE_NEWER;
+}
+
+static void find_ttl(void *has_ttl, struct fingerprint_id id, struct fingerprint print)
+{
+    *(bool *)has_ttl |= id.space < SPACE_DATABASES && print.due_s != UINT32_MAX;
 }
 
 void mirror_survey_standby(struct mirror *mirror)
 {
     struct guard *guard = &mirror->guard;
-    const bool was_copying = mirror->target.checkpoint.index == 0;
-    if (!was_copying && guard->receipt.exists &&
-        (guard->receipt.note & ~PRUNES_BIT) == checkpoint_note(mirror)) {
-        guard->age = GUARD_BY_RECEIPT;
-    } else if (guard->revision != 0) {
-        guard->age = GUARD_BY_REVISION;
-    } else if (was_copying) {
-        guard->age = GUARD_NONE_NEWER;
-    } else {
-        guard->age = guard->receipt.exists ? GUARD_BY_RECEIPT : GUARD_ALL_NEWER;
-        ctl_note(mirror->import->ctl, &mirror->import->progress,
-                 "warning: the standby has no record of its follower's last writes, so these can "
-                 "count as conflicts");
+    uint32_t recorded = mirror->target.previous_digest.keys;
+    bool has_ttl = false;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if (guard_may_have_evicted(guard, i)) recorded = 0;
     }
-    guard_survey(guard);
+    if (!guard->receipt.exists) guard_adopt_definitions(guard);
+    guard->age = age_of_standby(mirror);
+    guard_survey(guard, recorded != 0);
+    if (!mirror_is_ok(mirror)) return;
+
+    const bool has_changed = (recorded != 0 && recorded != guard_digest(guard, false).keys) ||
+                             has_other_definitions(mirror);
+    if (!conflict_may_write(mirror->import->choice, has_changed)) fail_as_fenced(mirror);
+    fingerprint_visit(&guard->prints, find_ttl, &has_ttl);
+    if (recorded == 0 || has_ttl)
+        guard_warn(guard, recorded == 0 ? "the standby" : "the standby's keys with a TTL",
+                   "the archive lacks the state in which the last follower left it");
 }
 
 /* ---- patches --------------------------------------------------------------------------------- */
@@ -243,6 +267,8 @@ static struct fingerprint try_fingerprint(struct mirror *mirror, uint32_t databa
     const uint64_t size = size_of(mirror, database, item);
     const int64_t now_ms = ctl_now_ms();
     if (size > CHECKED_SIZE_MAX || (size > SMALL_SIZE && mirror->checked_ms > now_ms)) {
+        guard_warn(&mirror->guard, "large keys that the source keeps changing",
+                   "checking each change would take too long");
         if (size <= CHECKED_SIZE_MAX) (void)ctl_keyset_add(&mirror->unchecked, database, item->key);
         return (struct fingerprint){
             .stable = FINGERPRINT_ANY,

@@ -64,7 +64,8 @@ static bool is_copy_of(struct target *target, const struct buf *list,
 {
     struct index_definition listed;
     return index_list_find(list, index, &listed) && target_index_matches(target, &listed) &&
-           !target_index_has_other_alias(target, &listed);
+           !target_index_has_other_alias(target, &listed) &&
+           target_index_has_all_aliases(target, &listed);
 }
 
 /* Whether a copy that prunes leaves @index as it is, because the source has not changed it. */
@@ -76,25 +77,39 @@ static bool stays(struct mirror *mirror, const struct buf *source,
     return index_list_find(&mirror->indexes, index, &sent) &&
            index_list_find(source, index, &wanted) && slice_equal(sent.stored, wanted.stored) &&
            slice_equal(sent.aliases, wanted.aliases) &&
-           !target_index_has_other_alias(&mirror->target, &wanted);
+           !target_index_has_other_alias(&mirror->target, &wanted) &&
+           target_index_has_all_aliases(&mirror->target, &wanted);
 }
 
-/* Adds the @present indexes that pruning must not touch to @kept, and reports the conflicts among them. */
+/* Adds the indexes that the copy must not touch to @kept, and reports the conflicts among them. */
 static void find_kept(struct mirror *mirror, const struct buf *source, const struct buf *present,
-                      struct buf *kept)
+                      bool prunes, struct buf *kept)
 {
+    struct guard *guard = &mirror->guard;
     struct index_definition index;
     for (struct reader in = reader_of(buf_slice(present));
-         mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+         prunes && mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        const bool is_staying = stays(mirror, source, &index);
         if (is_copy_of(&mirror->target, &mirror->indexes, &index) ||
             is_copy_of(&mirror->target, source, &index)) {
-            guard_adopt_index(&mirror->guard, &index);
-        } else if (stays(mirror, source, &index) ||
-                   !guard_may_change_index(&mirror->guard, &index)) {
+            guard_adopt_index(guard, &index);
+        } else if (is_staying || !guard_may_change_index(guard, &index)) {
             index_list_add(kept, &index);
+            continue;
+        }
+        if (!is_staying) guard_expect_change(guard, guard_index_id(&index));
+    }
+
+    for (struct reader in = reader_of(buf_slice(source));
+         mirror_is_ok(mirror) && index_list_next(&in, &index);) {
+        const bool exists = index_list_find(present, &index, NULL);
+        if (!guard_may_complete_index(guard, &index, exists)) {
+            index_list_add(kept, &index);
+        } else if (!exists || !target_index_has_all_aliases(&mirror->target, &index)) {
+            guard_expect_change(guard, guard_index_id(&index));
         }
     }
-    if (mirror->guard.is_exclusive) guard_require_choice(&mirror->guard);
+    if (guard->is_exclusive) guard_require_choice(guard);
 }
 
 void mirror_check_indexes(struct mirror *mirror)
@@ -102,9 +117,10 @@ void mirror_check_indexes(struct mirror *mirror)
     struct buf source = {0};
     struct buf present = {0};
     struct buf kept = {0};
+    if (!includes_indexes(mirror)) return;
     (void)list_source(mirror, &source);
     (void)target_index_list_selected(&mirror->target, &present);
-    find_kept(mirror, &source, &present, &kept);
+    find_kept(mirror, &source, &present, true, &kept);
     buf_close(&source);
     buf_close(&present);
     buf_close(&kept);
@@ -166,9 +182,11 @@ static void update_target(struct mirror *mirror, const struct buf *source, bool 
     char why[CTL_IMPORT_WHY_SIZE];
     struct buf present = {0};
     struct buf kept = {0};
+    struct buf copied = {0};
     struct index_definition index;
     if (prunes || source->size > 0) (void)target_index_list_selected(&mirror->target, &present);
-    if (prunes) find_kept(mirror, source, &present, &kept);
+    find_kept(mirror, source, &present, prunes, &kept);
+    guard_announce_definitions(&mirror->guard, FINGERPRINT_INDEXES);
 
     mirror->import->index_count = 0;
     bool is_done = update_indexes(mirror, source, &present, &kept, prunes, why);
@@ -176,9 +194,11 @@ static void update_target(struct mirror *mirror, const struct buf *source, bool 
          is_done && mirror_is_ok(mirror) && index_list_next(&in, &index);) {
         if (index_list_find(&kept, &index, NULL)) continue;
         if (prunes) is_done = target_index_prune_aliases(&mirror->target, &index, why);
-        guard_adopt_index(&mirror->guard, &index);
+        index_list_add(&copied, &index);
     }
     if (!is_done) ctl_import_fail(mirror->import, CTL_REFUSED, "target", "%s", why);
+    guard_record_indexes(&mirror->guard, &copied);
+    buf_close(&copied);
     buf_close(&present);
     buf_close(&kept);
 }

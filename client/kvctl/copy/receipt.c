@@ -9,15 +9,35 @@ static const struct resp_node *query(struct target *target, const struct slice *
     return target_try(target, ctl_import_state_database(target->import), args, count);
 }
 
+/* Returns NULL after an error. The commands of receipts can be retried like reads. */
+static const struct kv_reply *query_source(struct target *target, const struct slice *args,
+                                           uint32_t count)
+{
+    struct kv_bytes words[4] = {0};
+    const struct kv_reply *reply = NULL;
+    CHECK(count <= sizeof words / sizeof words[0]);
+    for (uint32_t i = 0; i < count; i++) words[i] = kv_bytes_of(args[i].data, args[i].size);
+    const int result = kv_command(target->import->ctl->kv, KV_READ, words, count, &reply);
+    return result == KV_OK ? reply : NULL;
+}
+
 static void load(struct receipt *receipt)
 {
     struct target *target = receipt->target;
-    const struct resp_node *reply = query(
-        target,
-        TARGET_COMMAND("KV.NEWER", slice_text(target->import->name), TARGET_NUMBER(receipt->id)));
-    receipt->is_supported = reply->span == 3;
-    receipt->exists = receipt->is_supported && reply[2].integer >= 0;
-    if (receipt->exists) receipt->note = (uint64_t)reply[2].integer;
+    const struct slice args[] = {slice_text("KV.NEWER"), slice_text(target->import->name),
+                                 TARGET_NUMBER(receipt->id)};
+    int64_t note = -1;
+    if (target->is_cluster) {
+        const struct resp_node *reply = query(target, args, 3);
+        receipt->is_supported = reply->span > 2;
+        if (receipt->is_supported) note = reply[2].integer;
+    } else {
+        const struct kv_reply *reply = query_source(target, args, 3);
+        receipt->is_supported = reply != NULL && reply->count > 1;
+        if (receipt->is_supported) note = reply->items[1].integer;
+    }
+    receipt->exists = note >= 0;
+    if (receipt->exists) receipt->note = (uint64_t)note;
 }
 
 void receipt_open(struct receipt *receipt, struct target *target, uint64_t identity)
@@ -25,12 +45,12 @@ void receipt_open(struct receipt *receipt, struct target *target, uint64_t ident
     const struct slice name = slice_text(target->import->name);
     const uint64_t parts[] = {hash64(name.data, name.size), identity,
                               ctl_import_state_database(target->import)};
-    CHECK(target->is_cluster);
     *receipt = (struct receipt){.target = target,
                                 .id = hash64(parts, sizeof parts) & RECEIPT_NUMBER_MASK};
 
     /* The section is empty without shards. An error has a text too. */
     receipt->may_have_shards =
+        target->is_cluster &&
         query(target, TARGET_COMMAND("INFO", slice_text("shards")))->text.size > 0;
     load(receipt);
 }
@@ -56,6 +76,7 @@ bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, 
     struct target *target = receipt->target;
     const struct ctl_import *import = target->import;
     const uint32_t wanted = ~receipt->omitted | 1u << ctl_import_state_database(import);
+    if (!target->is_cluster) return query_source(target, args, count) != NULL;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if (((target->databases & wanted) >> i & 1) == 0 ||
             ctl_import_target(import, ctl_import_source(import, i)) != i)

@@ -10,7 +10,8 @@
 #define RECEIPT_NUMBER_MASK ((uint64_t)INT64_MAX) /* The bits of an id or a note. */
 
 struct receipt {
-    struct target *target; /* A cluster. */
+    struct target
+        *target; /* Redis has no place for receipts, so the source of an export keeps them. */
     uint64_t id, note;
     bool is_supported, exists;
     bool is_prepared;

@@ -23,6 +23,8 @@
 #define ABORTS_MAX 10u   /* Attempts that fail at WATCH before the timeout applies. */
 #define RECLAIM_RETRY_MS 50
 #define MARKER_SIZE_MAX ((int)CTL_IMPORT_TEXT_SIZE - 9)
+#define HAS_DIGEST (UINT64_C(1) << 62) /* In the batch number of a marker. */
+#define COUNTER_BITS 12u
 
 /* A value in target.staged. It is complete if @command on it returns @count. */
 struct staged {
@@ -119,8 +121,29 @@ struct target_checkpoint target_parse_marker(char *text)
     return checkpoint;
 }
 
+/* A standby's marker also has a time, so a short counter tells its batches apart, which leaves room for the digest.
+ * Until a follower knows the standby's keys, it passes on the digest of the previous one. */
+static uint64_t next_batch_number(struct target *target, bool includes_batch)
+{
+    const uint64_t number = ++target->batch_number;
+    if (target->standby.state == STANDBY_NONE) return number;
+    const struct target_digest digest = target->guard->is_tallied
+                                            ? guard_digest(target->guard, includes_batch)
+                                            : target->previous_digest;
+    return HAS_DIGEST | (uint64_t)digest.keys << 32 | digest.definitions << COUNTER_BITS |
+           number % (1u << COUNTER_BITS);
+}
+
+static struct target_digest parse_digest(const char *marker)
+{
+    const uint64_t number = strtoull(marker + strcspn(marker, " "), NULL, 10);
+    if ((number & HAS_DIGEST) == 0) return (struct target_digest){0};
+    return (struct target_digest){number >> 32 & TARGET_KEYS_MASK,
+                                  (uint32_t)number >> COUNTER_BITS};
+}
+
 static void format_marker(struct target *target, const struct target_checkpoint *checkpoint,
-                          char next[CTL_IMPORT_TEXT_SIZE])
+                          bool includes_batch, char next[CTL_IMPORT_TEXT_SIZE])
 {
     struct standby_status *standby = &target->standby;
     char tail[STANDBY_STATUS_SIZE] = "";
@@ -140,8 +163,8 @@ static void format_marker(struct target *target, const struct target_checkpoint 
     const int size = snprintf(
         next, CTL_IMPORT_TEXT_SIZE,
         "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRId64 " %" PRIu64 "%s", target->run,
-        ++target->batch_number, checkpoint->index, checkpoint->time_ms, checkpoint->offset_ms,
-        checkpoint->state_hash, tail);
+        next_batch_number(target, includes_batch), checkpoint->index, checkpoint->time_ms,
+        checkpoint->offset_ms, checkpoint->state_hash, tail);
     /* Readers compare what ctl_import_key_text() keeps. Only absurd times make the status too long for that. */
     if (size > MARKER_SIZE_MAX) next[MARKER_SIZE_MAX] = 0;
 }
@@ -157,7 +180,7 @@ static void append_marker(struct target *target, struct target_batch *batch,
         resp_put_command(out, TARGET_COMMAND("DEL", name));
         return;
     }
-    format_marker(target, checkpoint, next);
+    format_marker(target, checkpoint, batch == &target->batch, next);
 
     /* Without WATCH, the condition keeps this run from taking the marker back from its successor. */
     const bool is_new = target->marker[0] == 0;
@@ -526,7 +549,7 @@ void target_record_status(struct target *target)
     struct ctl_import *import = target->import;
     char next[CTL_IMPORT_TEXT_SIZE];
     if (target->marker[0] == 0 || import->is_dry_run) return;
-    format_marker(target, &target->checkpoint, next);
+    format_marker(target, &target->checkpoint, false, next);
     target_select(target, ctl_import_state_database(import));
     resp_put_command(&target->redis.out,
                      TARGET_COMMAND("SET", slice_text(import->name), slice_text(next),
@@ -604,6 +627,7 @@ static void inherit_status(struct target *target)
     const struct standby_status previous = standby_status_parse(target->marker);
     const bool has_status = previous.state != STANDBY_NONE;
     target->previous_state = previous.state;
+    target->previous_digest = parse_digest(target->marker);
     target->standby.caught_up_ms = previous.caught_up_ms;
     target->standby.updated_ms = has_status ? previous.updated_ms : target->checkpoint.time_ms;
     target->standby.lag_ms = previous.lag_ms;

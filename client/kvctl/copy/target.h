@@ -41,6 +41,14 @@ struct target_checkpoint {
     char events[64];
 };
 
+/* Of what a follower has written to its standby; 0: unknown. It is a part of the marker's batch number. */
+struct target_digest {
+    uint32_t keys; /* Omits the keys and fields that have a TTL. */
+    uint32_t definitions;
+};
+#define TARGET_KEYS_MASK 0x3fffffffu
+#define TARGET_DEFINITIONS_MASK 0xfffffu
+
 struct target_batch {
     struct buf commands; /* RESP */
     uint64_t count;
@@ -90,7 +98,8 @@ struct target {
     struct target_checkpoint checkpoint; /* In that marker. */
     /* For the next marker, unless the state is STANDBY_NONE. Each write advances the time and the lag. */
     struct standby_status standby;
-    enum standby_state previous_state; /* In the marker that this run has taken over. */
+    enum standby_state previous_state;    /* In the marker that this run has taken over. */
+    struct target_digest previous_digest; /* The same. */
     bool keeps_status; /* The dry run is only a rehearsal, so the marker is still refreshed. */
     int64_t marked_ms; /* When the marker was last written; monotonic. */
     /* The marker of a discarded batch that may still be executed; empty: there is none, or it was executed. */
@@ -167,6 +176,7 @@ struct target_scan {
     struct target *target;
     struct slice own_prefix; /* Unless empty, it replaces the selected prefixes. */
     uint32_t omitted;        /* A bit for each database that is skipped. */
+    bool is_optional;        /* If the user may not list the keys, there are none. */
     uint64_t database;       /* Of the current key. */
     struct slice key;        /* Borrowed until the call after the last of keys. */
     uint32_t next_part;      /* Counts through the prefixes of each database. */
@@ -177,6 +187,7 @@ struct target_scan {
 };
 /* Frees the scan when it returns false, as it does after a failure. Commands may be committed between calls. */
 bool target_scan_next(struct target_scan *scan);
+void target_scan_close(struct target_scan *scan); /* Ends it early. */
 
 /* ---- target.c -------------------------------------------------------------------------------- */
 

@@ -212,6 +212,27 @@ static bool has_alias(const struct index_definition *index, struct slice alias)
     return false;
 }
 
+bool target_index_resolve(struct target *target, uint8_t database, struct slice alias,
+                          struct buf *name)
+{
+    const struct resp_node *found = ctl_redis_field(
+        query_info(target, &(struct index_definition){.database = database, .name = alias}),
+        "index_name");
+    name->size = 0;
+    buf_append(name, found->text.data, found->text.size);
+    return found->kind == RESP_BULK;
+}
+
+bool target_index_has_all_aliases(struct target *target, const struct index_definition *index)
+{
+    const struct resp_node *aliases = ctl_redis_field(query_info(target, index), "aliases");
+    int64_t missing_count = 0;
+    for (struct reader in = reader_of(index->aliases); in.at != in.end; (void)reader_sized(&in))
+        missing_count++;
+    for (uint32_t i = 1; i < aliases->span; i++) missing_count -= has_alias(index, aliases[i].text);
+    return missing_count <= 0;
+}
+
 bool target_index_has_other_alias(struct target *target, const struct index_definition *index)
 {
     const struct resp_node *aliases = ctl_redis_field(query_info(target, index), "aliases");

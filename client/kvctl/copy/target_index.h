@@ -35,5 +35,9 @@ bool target_index_add_aliases(struct target *target, const struct index_definiti
 /* Deletes its other aliases. */
 bool target_index_prune_aliases(struct target *target, const struct index_definition *index,
                                 char why[CTL_IMPORT_WHY_SIZE]);
+bool target_index_has_all_aliases(struct target *target, const struct index_definition *index);
+/* Sets @name to that of the index which has @alias. False: there is none. */
+bool target_index_resolve(struct target *target, uint8_t database, struct slice alias,
+                          struct buf *name);
 
 #endif

@@ -5,15 +5,22 @@
 
 #define PAGE_COUNT 1000u
 
+static const struct resp_node *request(struct target_scan *scan, const struct slice *args,
+                                       uint32_t count)
+{
+    scan->has_more = false;
+    return (scan->is_optional ? target_try : target_call)(scan->target, scan->database, args,
+                                                          count);
+}
+
 static const struct resp_node *request_range(struct target_scan *scan)
 {
     struct buf *end = &scan->page;
     buf_append(end, scan->prefix.data, scan->prefix.size);
     while (end->size > 0 && ++end->data[end->size - 1] == 0) end->size--;
-    const struct resp_node *keys = target_call(
-        scan->target, scan->database,
-        TARGET_COMMAND("KV.RANGE", buf_slice(&scan->cursor), buf_slice(end), slice_text("LIMIT"),
-                       TARGET_NUMBER(PAGE_COUNT), slice_text("KEYS")));
+    const struct resp_node *keys = request(
+        scan, TARGET_COMMAND("KV.RANGE", buf_slice(&scan->cursor), buf_slice(end),
+                             slice_text("LIMIT"), TARGET_NUMBER(PAGE_COUNT), slice_text("KEYS")));
     scan->has_more = keys->count == PAGE_COUNT;
     /* A flush replaces the rest of a reply. The same page is then requested again. */
     if (scan->has_more && keys[PAGE_COUNT].kind == RESP_BULK) {
@@ -27,10 +34,10 @@ static const struct resp_node *request_range(struct target_scan *scan)
 static const struct resp_node *request_scan(struct target_scan *scan)
 {
     const struct slice start = slice_text("0");
-    const struct resp_node *reply = target_call(
-        scan->target, scan->database,
-        TARGET_COMMAND("SCAN", scan->cursor.size > 0 ? buf_slice(&scan->cursor) : start,
-                       slice_text("COUNT"), TARGET_NUMBER(PAGE_COUNT)));
+    const struct resp_node *reply = request(
+        scan, TARGET_COMMAND("SCAN", scan->cursor.size > 0 ? buf_slice(&scan->cursor) : start,
+                             slice_text("COUNT"), TARGET_NUMBER(PAGE_COUNT)));
+    if (target_is_denied(reply)) return reply;
     if (reply->span < 3) {
         ctl_import_fail(scan->target->import, CTL_REFUSED, "target",
                         "the target's reply to SCAN is malformed");
@@ -95,7 +102,12 @@ bool target_scan_next(struct target_scan *scan)
             break;
         }
     }
+    target_scan_close(scan);
+    return false;
+}
+
+void target_scan_close(struct target_scan *scan)
+{
     buf_close(&scan->cursor);
     buf_close(&scan->page);
-    return false;
 }
