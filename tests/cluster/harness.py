@@ -43,7 +43,7 @@ RELEASE_0_1 = os.path.join(TOP, "build/release-before/bin")  # built by tests/st
 REFUSED = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "MOVED", "NOSPACE", "OOM", "TOOBIG", "READONLY")
 
 # What a log must never hold.
-TROUBLE = ("ERROR: AddressSanitizer", "runtime error:", "kvnode: bug:", '"event":"bug"', "WARNING: ThreadSanitizer",
+TROUBLE = ("ERROR: AddressSanitizer", "runtime error:", "kvnode: bug:", "kvctl: bug:", '"event":"bug"', "WARNING: ThreadSanitizer",
            "ERROR: LeakSanitizer", "Segmentation fault")
 
 
