@@ -64,6 +64,7 @@ class Power(unittest.TestCase):
             for root in roots:
                 os.mkdir(root)
             encrypted = {name: {"encryption-key-file": harness.TEST_KEY_FILE} for name in ("node1", "node2")}
+            encrypted["node3"] = {"allow-plaintext": "yes"}
             with Cluster(data_root=roots, node_options=encrypted, **SMALL) as cluster, \
                     Load(cluster.nodes, value_size=700) as load:
                 for round_ in range(6 if not harness.LONG else 200):
