@@ -189,7 +189,7 @@ class Golden(unittest.TestCase):
             node = cluster.nodes[0]
             unpack(os.path.join(FOLDER, "assumed.tar.gz"), node.data)
             node.start().wait_serving()
-            self.assertEqual([[0, 3], [1, 3]], [node.call("KV.NEWER", key, 7) for key in ("older", "newer")])
+            self.assertEqual([[0, 3, 0], [1, 3, 0]], [node.call("KV.NEWER", key, 7) for key in ("older", "newer")])
             self.assertGreater(node.call("KV.LOCK", "lock", 1000, "me"), 2 ** 40)
             self.assertEqual(8, int(node.status()["active_version"]))
             self.assertEqual(0, cluster.kvctl("upgrade", "finalize", "--yes").returncode)
