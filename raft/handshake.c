@@ -333,6 +333,15 @@ struct peer *handshake_inspect(struct peers *peers, struct slice bytes, const ch
     return peer;
 }
 
+void handshake_note_change(struct peers *peers, struct slice bytes)
+{
+    struct wire_frame frame;
+    struct introduction from;
+    uint64_t size = 0;
+    if (!peers->has_leader && wire_decode(bytes, &frame, &size) == OK && decode(&frame, &from))
+        note_change(peers, &frame, &from);
+}
+
 static void accept_process(const struct wire_frame *frame, struct introduction *from,
                            struct peer *peer)
 {

@@ -296,6 +296,9 @@ static bool confirm_move(struct core *core, struct core_link *link, struct peer 
     /* This node admitted that start before its own restart, perhaps under an older release. */
     if (!peer->is_known && !peer->is_pending && is_recorded(peer, claimant)) return true;
 
+    /* This node may have been down while `kvctl member address` listed the claimant's address. */
+    handshake_note_change(core->peers, buf_slice(&link->link.in));
+
     const char *own = objection_to_move(core, peer, claimant);
     if (own != NULL) {
         hold->objection = own;

@@ -28,6 +28,14 @@ class Procedures(Case):
         self.expect(moved, b"old")
         write(first, "new")
 
+    def test_the_quorum_needs_a_voter_that_missed_the_move(self):
+        first, moved, last = self.start(ShardedCluster(3, split=[0], **SMALL))
+        last.kill()
+        self.set_address(self.move(moved), first)
+        write(first, "new")
+        first.kill()
+        self.expect(last.start(), b"new")
+
     def test_two_voters_move_at_once(self):
         first, *others = self.start(Cluster(**SMALL))
         for node in others:
