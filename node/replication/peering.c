@@ -110,6 +110,13 @@ void peering_outdated(struct core *core)
     if (!core->peers->self_refused || core->identity->is_outdated) return;
     (void)persist_flag(core, &core->identity->is_outdated); /* The next refusal retries. */
     announce_outdated(core);
+
+    /* The refusing member may have formed a quorum with a copy, and would overwrite this log once it leads. Its term
+     * never reaches this node, and libraft has no call to step down. */
+    struct replica *replica = core->shard->replica;
+    if (replica != NULL && replica_role(replica) != REPLICA_FOLLOWER &&
+        peers_other_voters(core->peers) > 0)
+        replica_restart(replica);
 }
 
 enum err peering_clear_outdated(struct core *core)

@@ -78,7 +78,8 @@ uint64_t peering_known(const struct core *core);
 enum err peering_remember(struct core *core, uint64_t before);
 /* Records that a peer has seen the current start, so the next start must be distinct from it. */
 enum err peering_accepted(struct core *core);
-/* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone. */
+/* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone.
+ * A leader or candidate steps down. */
 void peering_outdated(struct core *core);
 /* Removes that mark. Returns disk errors. */
 enum err peering_clear_outdated(struct core *core);

@@ -143,6 +143,22 @@ class SecondQuorum(Case):
         copy.peer_port = second.peer_port
         self.expect_reported(first, copy, second, third)
 
+    def test_a_refused_leader_steps_down(self):
+        first, original, last = self.stopped(*[harness.BIN] * 3)
+        copy = self.copy(original)
+        copy.peer_port = original.peer_port
+        copy.start()
+        self.expect(first.start(), b"old")
+        first.kill()
+        copy.kill()
+        last.start()
+        write(original.start(), "other side")
+        self.cluster.kvctl("leader", "transfer", original.name, nodes=[last])
+        self.assertIs(original, self.cluster.leader())
+        first.start()
+        wait_log(original, "neither votes")
+        self.assertEqual("follower", original.status()["role"])
+
     def test_a_split_by_a_voter_of_0_5_is_reported(self):
         first, second, third = self.stopped(OLD, harness.BIN, harness.BIN)
         self.expect_reported(first, self.copy(second), second, third)
