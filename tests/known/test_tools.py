@@ -8,6 +8,7 @@ from known import expected_failure, happens, harness
 from harness import Client, wait_until
 from importing import LATER, run
 from mirroring import LIBRARY
+from test_copy_busy import Killer, WithImport
 from test_copy_conflicts import WithRedis, WithStandby
 from test_import_verify import Proxy
 
@@ -44,6 +45,16 @@ class MissedConflict(WithRedis):
         with expected_failure("replaced"):
             self.assertFalse(happens(lambda: self.theirs.call("GET", "last") == b"racing", 30), "replaced")
 
+    def test_a_kill_during_its_copy_hides_no_write_to_a_library(self):
+        killer = self.enterContext(Killer(self.redis.port))
+        self.url = killer.url
+        self.ours.call("SET", "key", 1)
+        killer.kill_after(self.follow("export"), (b"answer",), lambda: self.ours.call("FUNCTION", "LOAD", LIBRARY % 1))
+        self.theirs.call("FUNCTION", "LOAD", "REPLACE", LIBRARY % 2)
+        self.cluster.kvctl("export", self.url)
+        with expected_failure("2 != 1"):
+            self.assertEqual(2, self.theirs.call("FCALL", "answer", 0))
+
 
 class MissedOnStandby(WithStandby):
     def test_a_gap_hides_no_deletion_of_a_key_with_a_ttl(self):
@@ -55,14 +66,66 @@ class MissedOnStandby(WithStandby):
         with expected_failure("restored"):
             self.assertFalse(happens(lambda: self.theirs.call("EXISTS", "session"), 30), "restored")
 
+    def test_a_sharded_primary_hides_no_deletion_of_a_key_with_a_ttl(self):
+        self.cluster.add_shard()
+        self.replace_archive(("SETEX", "session", 900, "old"))
+        self.follow().kill()
+        self.theirs.call("DEL", "session")
+        self.ours.call("SETEX", "session", 900, "renewed")
+        self.start()
+        with expected_failure("restored"):
+            self.assertFalse(happens(lambda: self.theirs.call("EXISTS", "session"), 30), "restored")
 
-class FalseConflict(WithRedis):
-    def test_two_schedules_copy_a_changing_library(self):
-        for number, options in enumerate((["--prune"], [], ["--prune"])):
-            self.theirs.call("FUNCTION", "LOAD", "REPLACE", LIBRARY % number)
-            done = self.cluster.kvctl("import", self.url, "--no-follow", *options)
-        with expected_failure('library "lib"'):
-            self.assertEqual(0, done.returncode, done.stderr)
+    def test_a_restart_hides_no_write_to_a_field_with_a_ttl(self):
+        self.replace_archive(("HSETEX", "hash", "EX", 900, "FIELDS", 1, "field", "old"))
+        self.follow().kill()
+        self.theirs.call("HSETEX", "hash", "EX", 900, "FIELDS", 1, "field", "newer")
+        self.ours.call("DEL", "hash")
+        self.start()
+        with expected_failure("replaced"):
+            self.assertFalse(happens(lambda: self.theirs.call("HGET", "hash", "field") != b"newer", 30), "replaced")
+
+
+class FalseConflict(WithImport):
+    shards = 2
+
+    def test_a_resumed_import_shares_its_database_with_a_writer(self):
+        self.ours.call("MSET", "unrelated", 1, "idle", 1)
+        self.repeat()
+        self.interrupt()
+        self.repeat()
+        self.ours.call("INCR", "unrelated")
+        self.theirs.call("DEL", "large")
+        self.renew_session()
+        with expected_failure('conflict: "session"'):
+            self.repeat()
+
+    def test_expiring_keys_move_between_two_imports(self):
+        run(self.theirs, [("SETEX", "first", 21, 1), *(("SETEX", key, 31, 1) for key in range(20))])
+        self.repeat()
+        self.ctl("database", "merge", 0, 1)
+        run(self.theirs, (("EXPIRE", key, 900) for key in range(20)))
+        wait_until("a key is about to expire", lambda: self.ours.call("PTTL", "first") < 1000, 30)
+        with expected_failure("conflict: "):
+            self.repeat()
+
+
+class ExpiredField(WithStandby):
+    def expire_after(self, copy):
+        self.replace_archive(("HSETEX", "hash", "EX", 900, "FIELDS", 1, "late", 1), ("HSETEX", "hash", "EX", 8, "FIELDS", 1, "early", 1))
+        copy()
+        self.replace_archive(("HSET", "hash", "new", 1))
+        wait_until("the field expires", lambda: self.theirs.call("HGETALL", "hash") == [b"late", b"1"], 30)
+
+    def test_an_import_is_repeated(self):
+        self.expire_after(lambda: self.kvctl(self.standby, "import", self.archive))
+        with expected_failure('conflict: "hash"'):
+            self.kvctl(self.standby, "import", self.archive)
+
+    def test_a_follower_restarts_after_a_gap(self):
+        self.expire_after(lambda: self.follow().kill())
+        with expected_failure("conflict"):
+            self.follow()
 
 
 if __name__ == "__main__":

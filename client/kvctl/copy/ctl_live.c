@@ -241,7 +241,7 @@ static bool verify(struct ctl_live *live)
     live->difference_count = 0;
     live->reports_differences = is_last;
     live->is_verifying = true;
-    if (ctl_live_commit(live)) receipt_prepare(&live->guard.receipt);
+    if (ctl_live_commit(live)) guard_prepare_receipt(&live->guard);
     walk(live, CTL_LIVE_COMPARE);
     if (live->walked_count == 0) ctl_live_catch_up(live); /* A flush must not go unconfirmed. */
     prune(live);

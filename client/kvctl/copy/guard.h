@@ -17,6 +17,7 @@
 #include "storage/base/hashtable.h"
 
 #define GUARD_ALL_DATABASES UINT32_MAX
+#define GUARD_FLUSHED UINT64_MAX
 
 /* Which of the existing keys without a fingerprint are newer than the command. */
 enum guard_age { GUARD_NONE_NEWER, GUARD_BY_RECEIPT, GUARD_BY_REVISION, GUARD_ALL_NEWER };
@@ -43,6 +44,7 @@ struct guard_write {
 struct guard_log {
     struct buf unsaved; /* Each struct fingerprint_id whose record is missing or outdated. */
     uint64_t element_count, record_count;
+    bool may_have_bridge;
     uint64_t obsolete_count; /* The first elements, which are trimmed once nothing is unsaved. */
     struct {
         uint64_t element_count, record_count, unsaved_count;
@@ -81,8 +83,15 @@ struct guard {
 
     enum guard_age age;
     struct receipt receipt;
+    struct receipt
+        sibling; /* Of the same import with --prune added or removed, if the source can change. */
     struct receipt start, inventory; /* Their positions enclose the writes of the last run. */
+    struct receipt whole; /* An inventory that includes the keys of others; note 0: none. */
     struct guard_definitions libraries, indexes;
+    bool is_changing_definitions; /* A change was announced, and is not recorded yet. */
+    /* A standby with shards has no revision for the keys of a transaction until its receipt is renewed. Unless the
+     * tally covers them, it stores their fingerprints for that long. */
+    bool bridges;
     bool is_resumed;
     bool is_tallied; /* A standby's keys all have fingerprints, and tally follows them. */
     struct guard_tally tally;
@@ -113,7 +122,8 @@ struct guard {
 
 /* ---- guard_run.c: the steps of a command ----------------------------------------------------- */
 
-/* Like target_claim(), and reads what earlier runs have left. @identity tells commands with the same marker apart. */
+/* Like target_claim(), and reads what earlier runs have left. @identity tells commands with the same marker apart.
+ * For an import of a source that can change, --prune adds 1 to it. */
 bool guard_claim(struct guard *guard, uint64_t identity);
 /* Calls @run as a dry run, so that the import fails before it has changed anything. If there is a @doubt about the
  * source, such as "is empty", changes to existing keys need a confirmation. Then like target_is_ok(). */
@@ -121,8 +131,9 @@ bool guard_rehearse(struct guard *guard, void (*run)(void *context), void *conte
                     const char *doubt);
 /* Call before the first write of a copy that is not exclusive. @note is for a new receipt. */
 void guard_begin(struct guard *guard, uint64_t note);
-/* Call after a verification that began with receipt_prepare(). If that found no write of a client, the next run takes
- * the keys for kvctl's own, although the fingerprints are gone by then. */
+/* Call before and after a verification. If that found no write of a client, the next run takes the keys for kvctl's
+ * own, although the fingerprints are gone by then. */
+void guard_prepare_receipt(struct guard *guard);
 void guard_renew_receipt(struct guard *guard, uint64_t note);
 /* Records that the first @count keys are written once the batch is. UINT64_MAX: all are, already. */
 void guard_note_progress(struct guard *guard, uint64_t count);
@@ -168,8 +179,14 @@ void guard_audit(struct guard *guard, uint32_t databases);
 /* Call when commands for @key of target.database are queued. */
 void guard_announce(struct guard *guard, enum guard_kind kind, struct slice key,
                     struct fingerprint print);
-/* For FLUSHDB, or for SWAPDB with the database @other. */
+/* For FLUSHDB, or for SWAPDB with the database @other. These precede the keys of a batch. */
 void guard_announce_database(struct guard *guard, enum guard_kind kind, uint64_t other);
+static inline bool guard_is_key(const struct guard_write *write)
+{
+    return write->kind == GUARD_REPLACE || write->kind == GUARD_PATCH;
+}
+/* Returns the space whose fingerprints @space has after the batch's flushes and swaps, or GUARD_FLUSHED. */
+uint64_t guard_origin(const struct guard *guard, uint64_t space);
 struct slice guard_name(const struct guard *guard, const struct guard_write *write);
 /* Gives a table of the last change of each key. It is valid until the next call or announcement; free its buckets. */
 struct hashtable guard_last_writes(const struct guard *guard);
@@ -189,6 +206,10 @@ void guard_end_batch(struct guard *guard, bool is_executed);
 struct slice guard_log_name(const struct target *target, char name[TARGET_NAME_SIZE]);
 /* Replaces the fingerprints with the stored ones, if there is a marker. */
 void guard_log_load(struct guard *guard);
+/* Adds the stored ones. */
+void guard_log_read(struct guard *guard);
+/* With guard.bridges, call once the receipt covers all keys. */
+void guard_log_end_bridge(struct guard *guard);
 void guard_log_note_change(struct guard *guard, struct fingerprint_id id);
 /* Queues the records of the batch, and some unsaved ones. */
 void guard_log_queue(struct guard *guard);
@@ -226,10 +247,12 @@ void guard_record_indexes(struct guard *guard, const struct buf *list);
 
 /* ---- guard_definitions.c: the receipts for libraries and indexes ----------------------------- */
 
-void guard_open_definitions(struct guard *guard);
+/* They belong to the command with the receipt @owner. */
+void guard_open_definitions(struct guard *guard, const struct receipt *owner);
 void guard_adopt_definitions(struct guard *guard);
 /* Adopts the libraries, and the indexes, if they are as guard_record_definitions() has left them. */
 void guard_recall_definitions(struct guard *guard);
+void guard_warn_of_changing(struct guard *guard);
 /* Whether the target has had this definition while kvctl ran, or may have. */
 bool guard_knows_definition(struct guard *guard, struct fingerprint_id id);
 /* For one that the target lacks. Reports a conflict if a client has deleted it. */
@@ -243,6 +266,8 @@ void guard_record_definitions(struct guard *guard, uint64_t space);
 /* ---- guard_inventory.c: what a finished copy has left ---------------------------------------- */
 
 void guard_open_inventory(struct guard *guard);
+/* Whether a selected key has no fingerprint, and unless @since is NULL, is newer than that receipt. */
+bool guard_has_unknown_key(struct guard *guard, const struct receipt *since);
 void guard_record_inventory(struct guard *guard);
 /* Adds @count rehearsed @writes to one database to the census. */
 void guard_note_rehearsed(struct guard *guard, const struct guard_write *writes, uint32_t count);

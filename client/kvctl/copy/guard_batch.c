@@ -54,11 +54,28 @@ void guard_announce_database(struct guard *guard, enum guard_kind kind, uint64_t
     const struct guard_write write = {
         .kind = kind, .id = {guard->target->database, other}, .is_unchecked = true};
     const uint32_t databases = 1u << write.id.space | (kind == GUARD_SWAP ? 1u << other : 0);
+    CHECK(guard->names.size == 0);
     guard_audit(guard, databases & ~guard->replaced);
     guard_warn(guard, "a database between its check and a flush or swap",
                "WATCH cannot cover a database");
     guard->replaced |= databases;
     buf_append(&guard->writes, &write, sizeof write);
+}
+
+uint64_t guard_origin(const struct guard *guard, uint64_t space)
+{
+    uint64_t at = 0;
+    while (at < write_count(guard) && !guard_is_key(write_at(guard, at))) at++;
+    while (at-- > 0) {
+        const struct guard_write *write = write_at(guard, at);
+        if (write->id.space == space) {
+            if (write->kind == GUARD_FLUSH) return GUARD_FLUSHED;
+            space = write->id.hash;
+        } else if (write->kind == GUARD_SWAP && write->id.hash == space) {
+            space = write->id.space;
+        }
+    }
+    return space;
 }
 
 struct guard_write *guard_find_write(const struct hashtable *last, struct fingerprint_id id)

@@ -10,6 +10,8 @@
 #define NAMES_BITS 63u
 #define CHANGING_BITS 31u
 #define PROBE_COUNT 4u
+#define LIBRARIES "libraries"
+#define LIBRARY_NAMES "library names"
 
 static struct guard_definitions *kind_of(struct guard *guard, uint64_t space)
 {
@@ -30,12 +32,18 @@ static bool is_in(uint64_t filter, struct fingerprint_id id, uint32_t bit_count)
     return (filter_of(id, bit_count) & ~filter) == 0;
 }
 
-void guard_open_definitions(struct guard *guard)
+void guard_open_definitions(struct guard *guard, const struct receipt *owner)
 {
-    receipt_open_extra(&guard->libraries.digest, &guard->receipt, "libraries");
-    receipt_open_extra(&guard->libraries.names, &guard->receipt, "library names");
-    receipt_open_extra(&guard->indexes.digest, &guard->receipt, "indexes");
-    receipt_open_extra(&guard->indexes.names, &guard->receipt, "index names");
+    receipt_open_extra(&guard->libraries.digest, owner, LIBRARIES);
+    receipt_open_extra(&guard->libraries.names, owner, LIBRARY_NAMES);
+    receipt_open_extra(&guard->indexes.digest, owner, "indexes");
+    receipt_open_extra(&guard->indexes.names, owner, "index names");
+}
+
+/* An export may have no receipts, so it also stores their notes with its fingerprints. */
+static bool is_logged(const struct guard *guard, uint64_t space)
+{
+    return !guard->target->is_cluster && space == FINGERPRINT_LIBRARIES;
 }
 
 /* ---- summaries ------------------------------------------------------------------------------- */
@@ -88,21 +96,29 @@ void guard_adopt_definitions(struct guard *guard)
 static void recall(struct guard *guard, uint64_t space)
 {
     struct guard_definitions *kind = kind_of(guard, space);
-    struct summary found = {.wanted = kind->names.note, .changing = kind->digest.note >> 32};
+    const uint64_t logged = is_logged(guard, space) ? guard_get_note(guard, LIBRARIES) : 0;
+    const uint64_t note = logged != 0 ? logged : kind->digest.note;
+    struct summary found = {.wanted = logged != 0 ? guard_get_note(guard, LIBRARY_NAMES)
+                                                  : kind->names.note,
+                            .changing = note >> 32};
     struct keydir **prints = &guard->prints.spaces[space];
     struct keydir *known = *prints;
-    if (kind->digest.note == 0) return;
+    if (note == 0) return;
     *prints = NULL;
     adopt(guard, space);
     summarize(&guard->prints, space, &found);
     keydir_destroy(*prints);
 
-    kind->is_doubted = found.digest != (uint32_t)kind->digest.note;
+    kind->is_doubted = found.digest != (uint32_t)note;
     *prints = kind->is_doubted ? known : found.selected.spaces[space];
     keydir_destroy(kind->is_doubted ? found.selected.spaces[space] : known);
-    if (found.changing != 0 && !kind->is_doubted)
-        guard_warn(guard, "the libraries or indexes that the last run was changing",
-                   "it stopped before it could record them");
+    if (found.changing != 0 && !kind->is_doubted) guard_warn_of_changing(guard);
+}
+
+void guard_warn_of_changing(struct guard *guard)
+{
+    guard_warn(guard, "the libraries or indexes that the last run was changing",
+               "it stopped before it could record them");
 }
 
 void guard_recall_definitions(struct guard *guard)
@@ -142,13 +158,25 @@ static void store(struct guard *guard, uint64_t space)
     summarize(&guard->kept, space, &summary);
     fingerprint_close(&summary.selected);
 
+    const uint64_t note = (uint64_t)kind->changing << 32 | summary.digest;
+    guard->is_changing_definitions = kind->changing != 0;
     receipt_set_note(&kind->names, summary.names);
-    receipt_set_note(&kind->digest, (uint64_t)kind->changing << 32 | summary.digest);
+    receipt_set_note(&kind->digest, note);
+    if (!is_logged(guard, space)) return;
+    guard_set_note(guard, LIBRARY_NAMES, summary.names);
+    guard_set_note(guard, LIBRARIES, note);
 }
 
 void guard_announce_definitions(struct guard *guard, uint64_t space)
 {
-    if (kind_of(guard, space)->changing != 0) store(guard, space);
+    if (kind_of(guard, space)->changing == 0) return;
+    store(guard, space);
+    if (!guard->is_exclusive || !target_is_ok(guard->target)) return;
+
+    /* Without receipts, only a standby's marker or an export's fingerprints announce the change. */
+    CHECK(guard->writes.size == 0);
+    (void)target_commit(guard->target, NULL); /* A failure is sticky. */
+    guard_log_save(guard);
 }
 
 void guard_record_definitions(struct guard *guard, uint64_t space)

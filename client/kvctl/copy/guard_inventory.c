@@ -24,14 +24,15 @@ void guard_open_inventory(struct guard *guard)
     }
     receipt_open(&guard->inventory, guard->target, IMPORT_IDENTITY);
     receipt_open(&guard->start, guard->target, IMPORT_IDENTITY - 1);
+    receipt_open_extra(&guard->whole, &guard->inventory, "whole");
 }
 
-static struct receipt open_class(const struct guard *guard, uint32_t at)
+static struct receipt open_class(const struct receipt *head, uint32_t at)
 {
     char name[TARGET_NAME_SIZE];
     struct receipt receipt;
     (void)snprintf(name, sizeof name, "class %u", at);
-    receipt_open_extra(&receipt, &guard->inventory, name);
+    receipt_open_extra(&receipt, head, name);
     return receipt;
 }
 
@@ -42,18 +43,18 @@ static void store(struct receipt *receipt, uint32_t time_s, uint32_t bits)
 }
 
 /* False: a part is missing. */
-static bool load(const struct guard *guard, struct inventory *inventory)
+static bool load(const struct receipt *head, struct inventory *inventory)
 {
-    *inventory = (struct inventory){.base_s = (uint32_t)(guard->inventory.note >> DIGEST_BITS),
-                                    .used = guard->inventory.note & INT32_MAX};
+    *inventory = (struct inventory){.base_s = (uint32_t)(head->note >> DIGEST_BITS),
+                                    .used = head->note & INT32_MAX};
     for (uint32_t i = 0; i < INVENTORY_CLASSES; i++) {
         if ((inventory->used >> i & 1) == 0) continue;
-        const struct receipt receipt = open_class(guard, i);
+        const struct receipt receipt = open_class(head, i);
         if (!receipt.exists) return false;
         inventory->classes[i].due_s = (uint32_t)(receipt.note >> DIGEST_BITS);
         inventory->classes[i].digest = receipt.note & INT32_MAX;
     }
-    return guard->inventory.exists;
+    return head->exists;
 }
 
 /* A conflict may lack a fingerprint, so its deletion would not show. This makes the inventory match no target. */
@@ -63,21 +64,16 @@ static void add_conflict(void *inventory, struct fingerprint_id id, struct finge
     inventory_add(inventory, id, print);
 }
 
-void guard_record_inventory(struct guard *guard)
+/* If kvctl stops in between, the stored fingerprints are still there. */
+static void save(const struct guard *guard, struct receipt *head, struct inventory *inventory)
 {
-    struct inventory inventory = {.base_s = (uint32_t)(target_now_ms(guard->target) / 1000)};
-    if (!guard->inventory.is_supported || !target_is_ok(guard->target)) return;
-    fingerprint_visit(&guard->prints, inventory_add, &inventory);
-    fingerprint_visit(&guard->leftovers, inventory_add, &inventory);
-    fingerprint_visit(&guard->kept, add_conflict, &inventory);
-
-    /* If kvctl stops in between, the stored fingerprints are still there. */
+    fingerprint_visit(&guard->kept, add_conflict, inventory);
     for (uint32_t i = 0; i < INVENTORY_CLASSES; i++) {
-        if ((inventory.used >> i & 1) == 0) continue;
-        struct receipt receipt = open_class(guard, i);
-        store(&receipt, inventory.classes[i].due_s, inventory.classes[i].digest);
+        if ((inventory->used >> i & 1) == 0) continue;
+        struct receipt receipt = open_class(head, i);
+        store(&receipt, inventory->classes[i].due_s, inventory->classes[i].digest);
     }
-    store(&guard->inventory, inventory.base_s, inventory.used);
+    store(head, inventory->base_s, inventory->used);
 }
 
 /* ---- the census ------------------------------------------------------------------------------ */
@@ -137,20 +133,30 @@ void guard_note_rehearsed(struct guard *guard, const struct guard_write *writes,
 
 /* ---- the comparison -------------------------------------------------------------------------- */
 
-/* When a key that only the target has was written, relative to the last run. An import may share the target, so it
- * tries to explain the inventory with the source's keys alone, and then adds these groups one by one. */
-enum period { DURING, BEFORE, AFTER, PERIOD_COUNT };
+/* An import may share the target, so it tries to explain the inventory with the source's keys and each combination of
+ * these groups. The first three have the keys that only the target has, by when they were written relative to the last
+ * run. The last has the source's keys which that run did not write: the source may have lacked them then. Adding these
+ * a second time removes them from a digest. */
+enum group { DURING, BEFORE, AFTER, RETURNED, GROUP_COUNT };
+#define ALL_EXTRAS ((1u << RETURNED) - 1)
 
 struct recall {
     struct guard *guard;
-    struct inventory recorded, found;
-    struct fingerprint_table extras[PERIOD_COUNT];
+    struct inventory recorded;
+    struct fingerprint_table groups[GROUP_COUNT];
     struct verifier verifier;
+    uint32_t chosen;  /* A bit for each group that explains the inventory. */
     uint32_t expired; /* The classes that were not compared. */
     bool is_extra;
 };
 
-static void note_extra(void *context, const struct verifier_key *last)
+static bool is_extra(const struct guard *guard, struct fingerprint_id id)
+{
+    return fingerprint_get(&guard->prints, id).stable == FINGERPRINT_ABSENT &&
+           fingerprint_get(&guard->census.differing, id).stable == FINGERPRINT_ABSENT;
+}
+
+static void classify(void *context, const struct verifier_key *last)
 {
     struct recall *recall = context;
     struct guard *guard = recall->guard;
@@ -162,26 +168,25 @@ static void note_extra(void *context, const struct verifier_key *last)
     read_changes(guard, &guard->start, WAS_WRITTEN, keys, count, follows_start);
     read_changes(guard, &guard->inventory, WAS_WRITTEN, keys, count, follows_end);
     for (uint32_t i = 0; i < count; i++) {
-        const enum period period = follows_end[i] ? AFTER : follows_start[i] ? DURING : BEFORE;
-        fingerprint_set(&recall->extras[period], fingerprint_id_of(keys[i].database, keys[i].key),
-                        fingerprint_of(&keys[i].copy));
+        const struct fingerprint_id id = fingerprint_id_of(keys[i].database, keys[i].key);
+        const enum group period = follows_end[i] ? AFTER : follows_start[i] ? DURING : BEFORE;
+        if (is_extra(guard, id) || period == BEFORE)
+            fingerprint_set(&recall->groups[is_extra(guard, id) ? period : RETURNED], id,
+                            fingerprint_of(&keys[i].copy));
     }
 }
 
-/* Reads at most @limit of the keys that only the target has. */
-static void read_extras(struct recall *recall, uint64_t limit)
+/* Reads at most @limit of the keys that only the target has, or unless @wants_extras, of the others. */
+static void read_groups(struct recall *recall, bool wants_extras, uint64_t limit)
 {
     struct guard *guard = recall->guard;
     struct verifier *verifier = &recall->verifier;
     struct target_scan scan = {.target = guard->target, .is_optional = true};
     verifier->target = guard->target;
-    verifier->visit = note_extra;
+    verifier->visit = classify;
     verifier->context = recall;
     while (limit > 0 && target_scan_next(&scan)) {
-        const struct fingerprint_id id = fingerprint_id_of(scan.database, scan.key);
-        if (fingerprint_get(&guard->prints, id).stable != FINGERPRINT_ABSENT ||
-            fingerprint_get(&guard->census.differing, id).stable != FINGERPRINT_ABSENT)
-            continue;
+        if (is_extra(guard, fingerprint_id_of(scan.database, scan.key)) != wants_extras) continue;
         if (verifier->keys[0].database != scan.database) verifier_flush(verifier);
         verifier_add(verifier, &(struct verifier_key){.database = scan.database, .key = scan.key});
         limit--;
@@ -195,47 +200,74 @@ static void adopt_key(void *context, struct fingerprint_id id, struct fingerprin
 {
     struct recall *recall = context;
     struct guard *guard = recall->guard;
-    const uint32_t classes = inventory_classes_of(&recall->recorded, print) |
-                             1u << INVENTORY_FIELDS;
+    if (fingerprint_get(&recall->groups[RETURNED], id).stable != FINGERPRINT_ABSENT) return;
     if (recall->is_extra && !guard->target->import->prunes) {
         fingerprint_set(&guard->leftovers, id, print);
-    } else if (guard->is_exclusive || (classes & recall->expired) == 0) {
+    } else if (guard->is_exclusive ||
+               (inventory_classes_of(&recall->recorded, print) & recall->expired) == 0) {
         guard_remember(guard, id, print);
     }
 }
 
-static bool matches(const struct recall *recall)
+/* Adds the source's keys, and the groups that have a bit in @chosen. */
+static void add_keys(const struct recall *recall, uint32_t chosen, struct inventory *inventory)
 {
-    return inventory_matches(&recall->recorded, &recall->found,
-                             target_now_ms(recall->guard->target));
+    fingerprint_visit(&recall->guard->prints, inventory_add, inventory);
+    fingerprint_visit(&recall->guard->census.differing, inventory_add, inventory);
+    for (uint32_t i = 0; i < GROUP_COUNT; i++) {
+        if ((chosen >> i & 1) != 0) fingerprint_visit(&recall->groups[i], inventory_add, inventory);
+    }
+}
+
+/* Tries the combinations of groups from @first to @last. */
+static bool find_match(struct recall *recall, uint32_t first, uint32_t last)
+{
+    const uint64_t now_ms = target_now_ms(recall->guard->target);
+    recall->expired = inventory_expired(&recall->recorded, now_ms);
+    for (recall->chosen = first; recall->chosen <= last; recall->chosen++) {
+        struct inventory found = {.base_s = recall->recorded.base_s};
+        add_keys(recall, recall->chosen, &found);
+        if (inventory_matches(&recall->recorded, &found, now_ms)) return true;
+    }
+    return false;
+}
+
+/* A key that has expired since the rehearsal cannot be classified. If the inventory has it, its class is ignored. */
+static void omit_expired(void *context, struct fingerprint_id id, struct fingerprint print)
+{
+    struct recall *recall = context;
+    if (print.end_s <= target_now_ms(recall->guard->target) / 1000)
+        fingerprint_set(&recall->groups[RETURNED], id, print);
 }
 
 /* Returns false if no set of keys adds up to the inventory. */
-static bool adopt_matching(struct recall *recall, bool has_doubt)
+static bool explain(struct recall *recall, bool has_doubt)
+{
+    const struct guard *guard = recall->guard;
+    if (!guard->is_exclusive && find_match(recall, 0, 0)) return true;
+    read_groups(recall, true,
+                has_doubt ? UINT64_MAX : fingerprint_count(&guard->prints) + SPARE_COUNT);
+    if (find_match(recall, guard->is_exclusive ? ALL_EXTRAS : 1, ALL_EXTRAS)) return true;
+    if (guard->is_exclusive || !has_doubt) return false;
+    read_groups(recall, false, UINT64_MAX);
+    fingerprint_visit(&guard->census.differing, omit_expired, recall);
+    return find_match(recall, 1u << RETURNED, 1u << RETURNED | ALL_EXTRAS);
+}
+
+static void adopt_matching(struct recall *recall)
 {
     struct guard *guard = recall->guard;
-    uint32_t count = 0;
-    recall->found.base_s = recall->recorded.base_s;
-    fingerprint_visit(&guard->prints, inventory_add, &recall->found);
-    fingerprint_visit(&guard->census.differing, inventory_add, &recall->found);
-    if (guard->is_exclusive || !matches(recall))
-        read_extras(recall,
-                    has_doubt ? UINT64_MAX : fingerprint_count(&guard->prints) + SPARE_COUNT);
-    while (count < PERIOD_COUNT && (guard->is_exclusive || !matches(recall)))
-        fingerprint_visit(&recall->extras[count++], inventory_add, &recall->found);
-    if (!matches(recall)) return false;
-
-    recall->expired = inventory_expired(&recall->recorded, target_now_ms(guard->target));
     fingerprint_visit(&guard->census.differing, adopt_key, recall);
 
     /* Among the keys of others, the next run could not pick out the leftovers. */
-    uint64_t other_count = 0;
-    for (uint32_t i = count; i < PERIOD_COUNT; i++)
-        other_count += fingerprint_count(&recall->extras[i]);
+    for (uint32_t i = 0; i < RETURNED && !guard->target->import->prunes; i++) {
+        if ((recall->chosen >> i & 1) == 0 && fingerprint_count(&recall->groups[i]) > 0) return;
+    }
     recall->is_extra = true;
-    for (uint32_t i = 0; i < count && (other_count == 0 || guard->target->import->prunes); i++)
-        fingerprint_visit(&recall->extras[i], adopt_key, recall);
-    return true;
+    for (uint32_t i = 0; i < RETURNED; i++) {
+        if ((recall->chosen >> i & 1) != 0)
+            fingerprint_visit(&recall->groups[i], adopt_key, recall);
+    }
 }
 
 static void warn_of_expiry(struct recall *recall)
@@ -247,7 +279,7 @@ static void warn_of_expiry(struct recall *recall)
         (guard->is_exclusive || fingerprint_count(&guard->census.missing) > 0))
         guard_warn(guard, "the keys that are next to expire",
                    "similar ones have expired since the last run");
-    if (guard->is_exclusive && (recall->expired >> INVENTORY_FIELDS & 1) != 0)
+    if ((recall->expired >> INVENTORY_FIELDS & 1) != 0)
         guard_warn(guard, "hash fields with a TTL", "some have expired since the last run");
 }
 
@@ -265,14 +297,79 @@ bool guard_recall_inventory(struct guard *guard)
     if (!census->is_due) return false;
     struct recall recall = {.guard = guard};
     const bool has_doubt = census->has_newer || fingerprint_count(&census->missing) > 0;
-    const bool is_intact = load(guard, &recall.recorded) && adopt_matching(&recall, has_doubt);
+    const bool is_loaded = load(&guard->inventory, &recall.recorded);
+    bool is_intact = is_loaded && explain(&recall, has_doubt);
+    if (is_intact) {
+        adopt_matching(&recall);
+    } else if (is_loaded && guard->whole.note != 0) {
+        /* A match shows that nothing was deleted, but not whose the keys are. */
+        is_intact = load(&guard->whole, &recall.recorded) &&
+                    find_match(&recall, ALL_EXTRAS, ALL_EXTRAS);
+    }
     if (is_intact && has_doubt) warn_of_expiry(&recall);
     if (!is_intact) fingerprint_visit(&census->missing, assume_deleted, guard);
 
     const bool repeats = is_intact ? census->has_newer : has_doubt;
-    for (uint32_t i = 0; i < PERIOD_COUNT; i++) fingerprint_close(&recall.extras[i]);
+    for (uint32_t i = 0; i < GROUP_COUNT; i++) fingerprint_close(&recall.groups[i]);
     fingerprint_close(&census->differing);
     fingerprint_close(&census->missing);
     *census = (struct guard_census){0};
     return repeats;
+}
+
+/* ---- the end of a copy ----------------------------------------------------------------------- */
+
+bool guard_has_unknown_key(struct guard *guard, const struct receipt *since)
+{
+    struct verifier_key keys[VERIFIER_GROUP_COUNT];
+    bool is_newer[VERIFIER_GROUP_COUNT];
+    struct target_scan scan = {.target = guard->target, .is_optional = true};
+    bool is_found = false;
+    bool is_listed = false;
+    for (uint32_t count = 0; !is_found && target_scan_next(&scan); is_listed = true) {
+        if (is_extra(guard, fingerprint_id_of(scan.database, scan.key)))
+            keys[count++] = (struct verifier_key){.database = scan.database, .key = scan.key};
+        /* The keys are borrowed from the scan's page. */
+        if (count < VERIFIER_GROUP_COUNT && scan.keys.at != scan.keys.end) continue;
+        if (since != NULL) read_changes(guard, since, WAS_WRITTEN, keys, count, is_newer);
+        while (count > 0 && !is_found) is_found = since == NULL || is_newer[--count];
+    }
+    target_scan_close(&scan);
+    /* Only --prune needs the permission to list keys. */
+    return is_found || (!is_listed && since != NULL);
+}
+
+/* Whether the run has not written some of its keys: they were equal, or the source dropped them after the rehearsal. */
+static bool has_skipped(const struct guard *guard)
+{
+    const struct ctl_import *import = guard->target->import;
+    struct fingerprint_table keys = {0};
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) keys.spaces[i] = guard->prints.spaces[i];
+    return guard->is_resumed || import->same_count > 0 ||
+           fingerprint_count(&keys) != import->verified_count;
+}
+
+/* Such keys are as old as those of others, so no group tells them apart. The run therefore also records all of the
+ * target's selected keys. */
+static void record_whole(struct guard *guard, uint32_t now_s)
+{
+    const struct ctl_import *import = guard->target->import;
+    struct recall recall = {.guard = guard, .recorded.base_s = now_s};
+    receipt_set_note(&guard->whole, 0);
+    if (guard->is_exclusive || import->prunes || import->is_dry_run || !has_skipped(guard)) return;
+    read_groups(&recall, true, fingerprint_count(&guard->prints) + SPARE_COUNT);
+    add_keys(&recall, ALL_EXTRAS, &recall.recorded);
+    save(guard, &guard->whole, &recall.recorded);
+    for (uint32_t i = 0; i < GROUP_COUNT; i++) fingerprint_close(&recall.groups[i]);
+}
+
+void guard_record_inventory(struct guard *guard)
+{
+    struct inventory inventory = {.base_s = (uint32_t)(target_now_ms(guard->target) / 1000)};
+    if (!guard->inventory.is_supported || !target_is_ok(guard->target)) return;
+    receipt_commit(&guard->start, 0);
+    record_whole(guard, inventory.base_s);
+    fingerprint_visit(&guard->prints, inventory_add, &inventory);
+    fingerprint_visit(&guard->leftovers, inventory_add, &inventory);
+    save(guard, &guard->inventory, &inventory);
 }

@@ -53,7 +53,8 @@ uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, b
     struct ctl_import *import = guard->target->import;
     uint64_t conflict_count = 0;
     fingerprint_close(&guard->newer_libraries);
-    if (ctl_import_has_prefix(import)) return 0;
+    if (ctl_import_has_prefix(import) || (guard->is_exclusive && !ctl_import_selects_all(import)))
+        return 0;
     const struct resp_node *list = target_try(
         guard->target, ctl_import_state_database(import),
         TARGET_COMMAND("FUNCTION", slice_text("LIST"), slice_text("WITHCODE")));

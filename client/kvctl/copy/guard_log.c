@@ -21,12 +21,18 @@ static void reset(struct guard_log *log)
 
 void guard_log_load(struct guard *guard)
 {
+    fingerprint_close(&guard->prints);
+    reset(&guard->log);
+    guard->log.may_have_bridge = guard->bridges;
+    if (guard->persists && guard->target->marker[0] != 0) guard_log_read(guard);
+}
+
+void guard_log_read(struct guard *guard)
+{
     char name[TARGET_NAME_SIZE];
     struct target *target = guard->target;
     struct guard_log *log = &guard->log;
-    fingerprint_close(&guard->prints);
-    reset(log);
-    for (bool has_more = guard->persists && target->marker[0] != 0; has_more;) {
+    for (bool has_more = true; has_more;) {
         /* A user who may not read the log cannot compare keys either. */
         const struct resp_node *page = target_try(
             target, ctl_import_state_database(target->import),
@@ -70,7 +76,7 @@ void guard_log_queue_deletion(struct guard *guard)
         target_add_state(guard->target, TARGET_COMMAND("DEL", guard_log_name(guard->target, name)));
 }
 
-static void encode_records(struct guard *guard, struct buf *records)
+static void encode_unsaved(struct guard *guard, struct buf *records)
 {
     struct guard_log *log = &guard->log;
     const struct fingerprint_id *ids = (void *)log->unsaved.data;
@@ -79,23 +85,23 @@ static void encode_records(struct guard *guard, struct buf *records)
     log->queued.trims = log->obsolete_count > 0 && count <= UNSAVED_COUNT_MAX;
     for (uint64_t i = 0; i < log->queued.unsaved_count; i++)
         fingerprint_encode(records, ids[i], fingerprint_get(&guard->prints, ids[i]));
-
-    const struct guard_write *writes = (void *)guard->writes.data;
-    for (uint64_t i = 0; guard->remembers && i < guard->writes.size / sizeof *writes; i++)
-        fingerprint_encode(records, writes[i].id, writes[i].print);
 }
 
-static void encode_note(void *records, struct fingerprint_id id, struct fingerprint print)
+static void encode_record(void *records, struct fingerprint_id id, struct fingerprint print)
 {
     fingerprint_encode(records, id, print);
 }
 
-/* A batch with a flush deletes the log. The notes keep the next run from taking that for an older release's work. */
-static void encode_notes(struct guard *guard, struct buf *records)
+/* A batch with a flush or a swap replaces the whole log, because kvctl may be killed before the next one. */
+static void encode_all(struct guard *guard, struct buf *records)
 {
-    struct fingerprint_table notes = {0};
-    notes.spaces[FINGERPRINT_NOTES] = guard->prints.spaces[FINGERPRINT_NOTES];
-    fingerprint_visit(&notes, encode_note, records);
+    struct fingerprint_table remaining = {0};
+    for (uint64_t space = 0; space < FINGERPRINT_SPACES; space++) {
+        const uint64_t origin = guard_origin(guard, space);
+        if (origin != GUARD_FLUSHED) remaining.spaces[space] = guard->prints.spaces[origin];
+    }
+    fingerprint_visit(&remaining, encode_record, records);
+    guard->log.queued.unsaved_count = guard->log.unsaved.size / sizeof(struct fingerprint_id);
 }
 
 void guard_log_queue(struct guard *guard)
@@ -106,11 +112,24 @@ void guard_log_queue(struct guard *guard)
     struct buf records = {0};
     const struct slice name = guard_log_name(target, text);
     memset(&log->queued, 0, sizeof log->queued);
-    if (!guard->persists) return;
+    /* The receipt does not count during a full copy. */
+    if (!guard->persists &&
+        !(guard->bridges && guard->receipt.exists && target->checkpoint.index != 0))
+        return;
     /* The marker of an abandoned copy may have been deleted without its log. */
     if (target->marker[0] == 0) guard_log_queue_deletion(guard);
 
-    (target->has_flush ? encode_notes : encode_records)(guard, &records);
+    if (guard->persists) (target->has_flush ? encode_all : encode_unsaved)(guard, &records);
+    bool is_needed = guard->persists || (guard->is_tallied && guard_digest(guard, false).keys == 0);
+    const struct guard_write *writes = (void *)guard->writes.data;
+    for (uint64_t i = 0; guard->remembers && i < guard->writes.size / sizeof *writes; i++) {
+        const struct fingerprint print = writes[i].print;
+        is_needed |= print.stable != FINGERPRINT_ABSENT && print.due_s != UINT32_MAX;
+        if (guard_is_key(&writes[i])) fingerprint_encode(&records, writes[i].id, print);
+    }
+    if (!is_needed) records.size = 0;
+    log->may_have_bridge |= guard->bridges && records.size > 0;
+
     log->queued.record_count = records.size / FINGERPRINT_RECORD_SIZE;
     const uint64_t fitting = target->import->value_size_max / FINGERPRINT_RECORD_SIZE;
     const uint64_t step = FINGERPRINT_RECORD_SIZE * (fitting > 0 && fitting < ELEMENT_RECORD_COUNT
@@ -134,6 +153,7 @@ void guard_log_advance(struct guard *guard)
     log->unsaved.size -= saved_size;
     if (saved_size > 0)
         memmove(log->unsaved.data, log->unsaved.data + saved_size, log->unsaved.size);
+    if (guard->target->has_flush) log->element_count = log->record_count = log->obsolete_count = 0;
     log->element_count += log->queued.element_count;
     log->record_count += log->queued.record_count;
     if (log->queued.trims) {
@@ -141,16 +161,22 @@ void guard_log_advance(struct guard *guard)
         log->obsolete_count = 0;
     }
 
-    /* A batch with a flush has deleted the log. Otherwise the old records stay until all new ones are stored. */
-    if (guard->target->has_flush) {
-        log->unsaved.size = 0;
-        log->element_count = log->queued.element_count;
-    } else if (log->record_count <= 2 * fingerprint_count(&guard->prints) + SPARE_COUNT) {
-        return;
-    }
+    /* The old records stay until all new ones are stored. */
+    if (log->record_count <= 2 * fingerprint_count(&guard->prints) + SPARE_COUNT) return;
     log->obsolete_count = log->element_count;
     log->record_count = 0;
     fingerprint_list(&guard->prints, &log->unsaved);
+}
+
+void guard_log_end_bridge(struct guard *guard)
+{
+    char name[TARGET_NAME_SIZE];
+    struct target *target = guard->target;
+    if (!guard->log.may_have_bridge || target->import->is_dry_run || !target_is_ok(target)) return;
+    (void)target_call(
+        target, ctl_import_state_database(target->import),
+        TARGET_COMMAND("DEL", guard_log_name(target, name))); /* A failure is sticky. */
+    guard->log.may_have_bridge = false;
 }
 
 void guard_log_save(struct guard *guard)

@@ -51,10 +51,15 @@ bool guard_claim(struct guard *guard, uint64_t identity)
     /* Only --prune can repeat a finished export, so no other writes to its source needlessly. */
     if (!target->is_cluster && !target->import->prunes && !guard->receipt.exists)
         guard->receipt.is_supported = false;
-    guard_open_definitions(guard);
+    /* A schedule may add --prune to some of its imports, so both kinds use that command's record of definitions. */
+    const bool has_sibling = guard->remembers && !guard->is_exclusive;
+    const bool shares = has_sibling && !target->import->prunes;
+    if (has_sibling) receipt_open(&guard->sibling, target, shares ? identity + 1 : identity - 1);
+    guard_open_definitions(guard, shares ? &guard->sibling : &guard->receipt);
     if (guard->persists) guard_open_inventory(guard);
     if (target->is_cluster) {
         guard->revision = receipt_read_revision(&guard->receipt);
+        guard->bridges = guard->is_exclusive && guard->receipt.may_have_shards;
         /* The revision must then last until the next run. */
         guard->persists |= !guard->receipt.is_supported && !guard->is_exclusive;
     }
@@ -81,7 +86,8 @@ bool guard_claim(struct guard *guard, uint64_t identity)
     if (lacks_record && has_marker)
         guard_warn(guard, "what the interrupted run has copied",
                    "that run has left no record of it");
-    if (overwrites || lacks_record) {
+    /* The next --prune would delete a client's definition that this run has adopted. */
+    if ((overwrites || lacks_record) && !(shares && guard->sibling.exists)) {
         guard_adopt_definitions(guard);
     } else {
         guard_recall_definitions(guard);
@@ -137,14 +143,13 @@ void guard_begin(struct guard *guard, uint64_t note)
     struct ctl_import *import = guard->target->import;
     CHECK(!guard->is_exclusive);
     if (import->is_dry_run || !target_is_ok(guard->target)) return;
-    if (!guard->is_resumed) {
-        receipt_prepare(&guard->start);
-        receipt_commit(&guard->start, 0);
-    }
+    /* The old position lasts as long as the old inventory. A resumed run commits what the first one has prepared. */
+    guard->start.is_prepared = guard->start.is_supported;
+    if (!guard->is_resumed) receipt_prepare(&guard->start);
     if (guard->receipt.exists && !conflict_may_write(import->choice, true)) return;
 
     /* A run that resumes this one must know which definitions were there first. */
-    if (!guard->is_repeat) {
+    if (!guard->is_repeat && !guard->libraries.is_doubted && !guard->indexes.is_doubted) {
         guard_record_definitions(guard, FINGERPRINT_LIBRARIES);
         guard_record_definitions(guard, FINGERPRINT_INDEXES);
     }
@@ -161,24 +166,24 @@ void guard_begin(struct guard *guard, uint64_t note)
     guard_warn_of_no_receipt(guard);
 }
 
-/* The next --prune would delete a key that a client has created since this one. */
-static bool has_unknown_key(struct guard *guard)
+void guard_prepare_receipt(struct guard *guard)
 {
-    bool has_unknown = false;
-    for (struct target_scan scan = {.target = guard->target}; target_scan_next(&scan);)
-        has_unknown |=
-            fingerprint_get(&guard->prints, fingerprint_id_of(scan.database, scan.key)).stable ==
-            FINGERPRINT_ABSENT;
-    return has_unknown;
+    receipt_prepare(&guard->receipt);
+    if (guard->sibling.exists) receipt_prepare(&guard->sibling);
 }
 
+/* The next --prune would delete a key that a client has created before its receipt. */
 void guard_renew_receipt(struct guard *guard, uint64_t note)
 {
     const struct ctl_import *import = guard->target->import;
     CHECK(guard->remembers);
-    if (fingerprint_count(&guard->kept) + import->changed_count == 0 &&
-        !(import->prunes && has_unknown_key(guard)))
-        receipt_commit(&guard->receipt, note);
+    if (fingerprint_count(&guard->kept) + import->changed_count > 0 ||
+        (import->prunes && guard_has_unknown_key(guard, NULL)))
+        return;
+    receipt_commit(&guard->receipt, note);
+    /* Only a run with --prune can confirm the deletions that follow from a restart of the source, so its note stays. */
+    if (guard->sibling.exists && (import->prunes || !guard_has_unknown_key(guard, &guard->sibling)))
+        receipt_commit(&guard->sibling, import->prunes ? note : guard->sibling.note);
 }
 
 static void note_once(struct guard *guard, const char *text)

@@ -47,10 +47,20 @@ static void add_batch(const struct guard *guard, struct guard_tally *tally)
 {
     const struct guard_write *writes = (void *)guard->writes.data;
     const struct hashtable last = guard_last_writes(guard);
+    const struct guard_tally before = *tally;
+    struct fingerprint_table remaining = {0};
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        const uint64_t origin = guard_origin(guard, i);
+        tally->databases[i] = (struct guard_sums){0};
+        if (origin == GUARD_FLUSHED) continue;
+        tally->databases[i] = before.databases[origin];
+        remaining.spaces[i] = guard->prints.spaces[origin];
+    }
+
     for (uint64_t at = 0; at < guard->writes.size / sizeof *writes; at++) {
         const struct guard_write *write = &writes[at];
-        if (guard_find_write(&last, write->id) != write) continue;
-        count(tally, write->id, fingerprint_get(&guard->prints, write->id), -1);
+        if (!guard_is_key(write) || guard_find_write(&last, write->id) != write) continue;
+        count(tally, write->id, fingerprint_get(&remaining, write->id), -1);
         count(tally, write->id, write->print, 1);
     }
     mem_free(last.buckets);
@@ -61,10 +71,10 @@ struct target_digest guard_digest(const struct guard *guard, bool includes_batch
     struct guard_tally tally = guard->tally;
     const uint32_t definitions = fingerprint_digest_space(&guard->prints, FINGERPRINT_LIBRARIES) ^
                                  fingerprint_digest_space(&guard->prints, FINGERPRINT_INDEXES);
-    struct target_digest digest = {.definitions = 1 + definitions % TARGET_DEFINITIONS_MASK};
+    struct target_digest digest = {.definitions = 1 +
+                                                  definitions % (TARGET_DEFINITIONS_CHANGING - 1)};
+    if (guard->is_changing_definitions) digest.definitions = TARGET_DEFINITIONS_CHANGING;
     if (!guard->is_tallied) fingerprint_visit(&guard->prints, add_key, &tally);
-    /* After a flush or a swap, the next status has a digest again. */
-    if (includes_batch && guard->replaced != 0) return digest;
     if (includes_batch) add_batch(guard, &tally);
 
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {

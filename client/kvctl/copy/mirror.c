@@ -52,7 +52,6 @@ void mirror_commit(struct mirror *mirror)
     const bool has_flush = mirror->target.has_flush;
     if (!mirror_is_ok(mirror) || !target_commit(&mirror->target, &checkpoint)) return;
     mirror_renew_receipt(mirror, has_flush);
-    if (has_flush) guard_log_save(&mirror->guard);
     mirror->import->revision = replay_revision(mirror->shards[0]->replay);
     mirror->import->time_ms = checkpoint.time_ms;
 }

@@ -290,6 +290,9 @@ void mirror_copy(struct mirror *mirror, bool is_first)
     mirror_begin_writing(mirror);
     mirror_copy_definitions(mirror, mirror->copy.prunes);
     copy_keys(&mirror->copy);
+    /* Once the marker has a checkpoint, a restarted follower relies on the receipt. */
+    if (mirror->guard.bridges && mirror_is_ok(mirror) && target_commit(&mirror->target, NULL))
+        mirror_renew_receipt(mirror, false);
     mirror_commit(mirror);
 }
 
@@ -339,7 +342,7 @@ void mirror_verify(struct mirror *mirror)
     /* The dataset omits what has expired by its own clock. */
     mirror->copy.verifier.margin_ms = first->now_ms > now_ms ? first->now_ms - now_ms : 0;
     const bool renews = mirror->guard.remembers && !mirror->guard.is_exclusive;
-    if (renews) receipt_prepare(&mirror->guard.receipt);
+    if (renews) guard_prepare_receipt(&mirror->guard);
     copy_verify(&mirror->copy, repair_advice(mirror));
     if (renews) guard_renew_receipt(&mirror->guard, 0);
     if (mirror->copy.is_exclusive && mirror_is_ok(mirror) && !mirror_has_same_indexes(mirror))

@@ -147,10 +147,10 @@ void mirror_forward(struct mirror *mirror)
     for (uint32_t i = 0; i < count; i++)
         mirror->has_stale_expiries |= has_clock_changed(&shards[i]->dataset);
     mirror_raise_tokens(mirror);
-    forward_flushes(mirror);
-    for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
     if (count > 0 && shards[0]->journal.has_definition_change)
         mirror_copy_definitions(mirror, true);
+    forward_flushes(mirror);
+    for (uint32_t i = 0; i < count; i++) forward_swaps(mirror, shards[i]);
     for (uint32_t i = 0; i < count; i++) {
         const uint64_t expiry_ms = forward_keys(mirror, shards[i], false);
         if (expiry_ms < deadline_ms) deadline_ms = expiry_ms;

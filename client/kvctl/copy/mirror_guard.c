@@ -153,7 +153,7 @@ void mirror_renew_receipt(struct mirror *mirror, bool has_flushed)
     if (!mirror->is_standby) return;
     if (has_flushed) {
         guard->changed = GUARD_ALL_DATABASES;
-        guard_open_definitions(guard);
+        guard_open_definitions(guard, &guard->receipt);
         guard_record_definitions(guard, FINGERPRINT_LIBRARIES);
         guard_record_definitions(guard, FINGERPRINT_INDEXES);
     }
@@ -162,17 +162,35 @@ void mirror_renew_receipt(struct mirror *mirror, bool has_flushed)
     if (guard->changed != 0) receipt_prepare(&guard->receipt);
     if (guard->changed != 0 || note != guard->receipt.note) receipt_commit(&guard->receipt, note);
     guard->receipt.omitted = guard->changed = 0;
+    guard_log_end_bridge(guard);
 }
 
 /* ---- a restarted follower -------------------------------------------------------------------- */
 
-/* The target may still have a key that has expired by the dataset's clock. */
-static struct fingerprint fingerprint_of_item(struct mirror *mirror, uint32_t database,
-                                              const struct dataset_item *item)
+static struct metadata metadata_of(struct mirror *mirror, uint32_t database,
+                                   const struct dataset_item *item)
 {
+    struct dataset *dataset = &mirror_owner(mirror, database, item->key)->dataset;
+    struct dataset_collection collection = {0};
+    if (key_type_is_collection(item->type))
+        (void)dataset_collection(dataset, store_databases(dataset->store)[database], item,
+                                 &collection); /* An error is sticky. */
+    return collection.metadata;
+}
+
+/* The target may still have a key or a field that has expired by the dataset's clock. @knows_expiry: it has the key's
+ * own expiry time exactly. */
+static struct fingerprint fingerprint_of_item(struct mirror *mirror, uint32_t database,
+                                              const struct dataset_item *item, bool knows_expiry)
+{
+    const struct metadata hash = item->type == KEY_HASH ? metadata_of(mirror, database, item)
+                                                        : (struct metadata){0};
+    const bool knows_times = knows_expiry && item->expiry_ms != 0 &&
+                             (hash.dues[0] | hash.dues[1]) == 0;
     struct rdb_entry entry;
     if (mirror_encode(mirror, database, item, &entry) != ENCODER_OK) return any;
-    return fingerprint_without_times(guard_fingerprint(&mirror->guard, &entry));
+    const struct fingerprint print = guard_fingerprint(&mirror->guard, &entry);
+    return knows_times ? print : fingerprint_without_times(print);
 }
 
 static struct fingerprint_id id_of(const struct mirror *mirror, uint32_t database, struct slice key)
@@ -181,28 +199,44 @@ static struct fingerprint_id id_of(const struct mirror *mirror, uint32_t databas
 }
 
 /* Without receipts, only the marker describes the definitions. That of an older release does not. */
-static bool has_other_definitions(const struct mirror *mirror)
+static void recall_definitions(struct mirror *mirror)
 {
+    struct guard *guard = &mirror->guard;
     const uint32_t recorded = mirror->target.previous_digest.definitions;
-    return !mirror->guard.receipt.exists && recorded != 0 &&
-           recorded != guard_digest(&mirror->guard, false).definitions;
+    if (guard->receipt.exists || recorded == 0) return;
+    guard_adopt_definitions(guard);
+    if (recorded == TARGET_DEFINITIONS_CHANGING) {
+        guard_warn_of_changing(guard);
+    } else if (mirror_is_ok(mirror) &&
+               !conflict_may_write(mirror->import->choice,
+                                   recorded != guard_digest(guard, false).definitions)) {
+        fail_as_fenced(mirror);
+    }
 }
 
 void mirror_assume_keys(struct mirror *mirror)
 {
     const enum standby_state previous = mirror->target.previous_state;
+    const struct dataset *first = &mirror->shards[0]->dataset;
+    /* The last follower may have been moving the TTLs to another clock offset. The marker has only that of shard 0. */
+    const bool knows_expiry = !mirror->set->is_sharded &&
+                              mirror->target.previous_digest.definitions != 0 &&
+                              first->offset_ms == store_offset(first->store, UINT64_MAX);
     for (struct mirror_walk walk = {.mirror = mirror, .activity = "resuming"};
          mirror_next(&walk);) {
-        guard_remember(&mirror->guard, id_of(mirror, walk.database, walk.item.key),
-                       fingerprint_of_item(mirror, walk.database, &walk.item));
+        const struct fingerprint print = fingerprint_of_item(mirror, walk.database, &walk.item,
+                                                             knows_expiry);
+        guard_remember(&mirror->guard, id_of(mirror, walk.database, walk.item.key), print);
+        if (print.stable != FINGERPRINT_ANY && print.due_s == 0)
+            guard_warn(&mirror->guard, "the standby's keys and fields with a TTL",
+                       "the last follower has not recorded their expiry times");
         target_refresh_status(&mirror->target);
     }
 
+    recall_definitions(mirror);
     mirror_check_definitions(mirror);
     if ((previous == STANDBY_FINISHED || previous == STANDBY_VERIFYING) &&
         !conflict_may_write(mirror->import->choice, !mirror_has_same_indexes(mirror)))
-        fail_as_fenced(mirror);
-    if (!conflict_may_write(mirror->import->choice, has_other_definitions(mirror)))
         fail_as_fenced(mirror);
     guard_audit(&mirror->guard, GUARD_ALL_DATABASES);
 }
@@ -230,13 +264,14 @@ void mirror_survey_standby(struct mirror *mirror)
         if (guard_may_have_evicted(guard, i)) recorded = 0;
     }
     if (!guard->receipt.exists) guard_adopt_definitions(guard);
+    recall_definitions(mirror);
     guard->age = age_of_standby(mirror);
     guard_survey(guard, recorded != 0);
     if (!mirror_is_ok(mirror)) return;
 
-    const bool has_changed = (recorded != 0 && recorded != guard_digest(guard, false).keys) ||
-                             has_other_definitions(mirror);
+    const bool has_changed = recorded != 0 && recorded != guard_digest(guard, false).keys;
     if (!conflict_may_write(mirror->import->choice, has_changed)) fail_as_fenced(mirror);
+    if (guard->bridges) guard_log_read(guard);
     fingerprint_visit(&guard->prints, find_ttl, &has_ttl);
     if (recorded == 0 || has_ttl)
         guard_warn(guard, recorded == 0 ? "the standby" : "the standby's keys with a TTL",
@@ -245,16 +280,12 @@ void mirror_survey_standby(struct mirror *mirror)
 
 /* ---- patches --------------------------------------------------------------------------------- */
 
-static uint64_t size_of(struct mirror *mirror, uint32_t database, const struct dataset_item *item)
+static uint64_t size_of(struct mirror *mirror, uint32_t database, const struct dataset_item *item,
+                        const struct metadata *metadata)
 {
-    struct dataset *dataset = &mirror_owner(mirror, database, item->key)->dataset;
-    struct dataset_collection collection = {0};
-    if (key_type_is_collection(item->type))
-        (void)dataset_collection(dataset, store_databases(dataset->store)[database], item,
-                                 &collection); /* An error is sticky. */
-    const uint64_t assumed = collection.metadata.count * (item->type == KEY_CHUNKED_STRING
-                                                              ? collection.metadata.chunk_size
-                                                              : ELEMENT_SIZE_ASSUMED);
+    const uint64_t assumed = metadata->count * (item->type == KEY_CHUNKED_STRING
+                                                    ? metadata->chunk_size
+                                                    : ELEMENT_SIZE_ASSUMED);
     const uint64_t known =
         fingerprint_get(&mirror->guard.prints, id_of(mirror, database, item->key)).size;
     return assumed > known ? assumed : known;
@@ -264,7 +295,8 @@ static uint64_t size_of(struct mirror *mirror, uint32_t database, const struct d
 static struct fingerprint try_fingerprint(struct mirror *mirror, uint32_t database,
                                           const struct dataset_item *item)
 {
-    const uint64_t size = size_of(mirror, database, item);
+    const struct metadata metadata = metadata_of(mirror, database, item);
+    const uint64_t size = size_of(mirror, database, item, &metadata);
     const int64_t now_ms = ctl_now_ms();
     if (size > CHECKED_SIZE_MAX || (size > SMALL_SIZE && mirror->checked_ms > now_ms)) {
         guard_warn(&mirror->guard, "large keys that the source keeps changing",
@@ -276,7 +308,7 @@ static struct fingerprint try_fingerprint(struct mirror *mirror, uint32_t databa
     }
     if (mirror->checked_ms < now_ms - BURST_MS) mirror->checked_ms = now_ms - BURST_MS;
     if (size > SMALL_SIZE) mirror->checked_ms += (int64_t)(size / CHECKED_SIZE_PER_MS);
-    return fingerprint_of_item(mirror, database, item);
+    return fingerprint_of_item(mirror, database, item, true); /* Each patch sets the expiry. */
 }
 
 void mirror_announce_patch(struct mirror *mirror, uint32_t database,

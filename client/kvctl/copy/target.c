@@ -612,7 +612,7 @@ static void delete_temporary(struct target *target)
     for (struct target_scan scan = {.target = target, .own_prefix = slice_text(prefix)};
          target_scan_next(&scan);) {
         const uint8_t byte = scan.key.size > strlen(prefix) ? scan.key.data[strlen(prefix)] : 0;
-        if (target->guard != NULL && target->guard->persists &&
+        if (target->guard != NULL && (target->guard->persists || target->guard->bridges) &&
             slice_equal(scan.key, guard_log_name(target, log)))
             continue;
         if (byte >= '0' && byte <= '9' && target_use(target, scan.database))
@@ -753,6 +753,10 @@ void target_add_element(struct target *target, struct slice key, enum key_type t
 void target_begin_flush(struct target *target)
 {
     if (target->has_flush || !target_use(target, ctl_import_state_database(target->import))) return;
+    if (target->guard->persists &&
+        fingerprint_count(&target->guard->prints) > ATOMIC_SIZE_MAX / FINGERPRINT_RECORD_SIZE)
+        target_diverge(target,
+                       "the target has too many keys for a flush or swap in one transaction");
     target->has_flush = true;
     guard_log_queue_deletion(target->guard);
     target_add(target, TARGET_ARGS(slice_text("DEL"), slice_text(target->import->name)));

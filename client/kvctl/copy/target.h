@@ -47,7 +47,7 @@ struct target_digest {
     uint32_t definitions;
 };
 #define TARGET_KEYS_MASK 0x3fffffffu
-#define TARGET_DEFINITIONS_MASK 0xfffffu
+#define TARGET_DEFINITIONS_CHANGING 0xfffffu /* Above all digests of definitions. */
 
 struct target_batch {
     struct buf commands; /* RESP */
