@@ -98,7 +98,7 @@ class FalseConflict(WithImport):
         self.theirs.call("DEL", "large")
         self.renew_session()
         with expected_failure('conflict: "session"'):
-            self.repeat()
+            self.assertTrue(self.repeat())
 
     def test_expiring_keys_move_between_two_imports(self):
         run(self.theirs, [("SETEX", "first", 21, 1), *(("SETEX", key, 31, 1) for key in range(20))])
@@ -107,7 +107,7 @@ class FalseConflict(WithImport):
         run(self.theirs, (("EXPIRE", key, 900) for key in range(20)))
         wait_until("a key is about to expire", lambda: self.ours.call("PTTL", "first") < 1000, 30)
         with expected_failure("conflict: "):
-            self.repeat()
+            self.assertTrue(self.repeat())
 
 
 class ExpiredField(WithStandby):
@@ -120,12 +120,12 @@ class ExpiredField(WithStandby):
     def test_an_import_is_repeated(self):
         self.expire_after(lambda: self.kvctl(self.standby, "import", self.archive))
         with expected_failure('conflict: "hash"'):
-            self.kvctl(self.standby, "import", self.archive)
+            self.assertTrue(self.kvctl(self.standby, "import", self.archive))
 
     def test_a_follower_restarts_after_a_gap(self):
         self.expire_after(lambda: self.follow().kill())
         with expected_failure("conflict"):
-            self.follow()
+            self.assertTrue(self.follow())
 
 
 if __name__ == "__main__":
