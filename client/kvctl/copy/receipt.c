@@ -17,7 +17,7 @@ static const struct kv_reply *query_source(struct target *target, const struct s
     const struct kv_reply *reply = NULL;
     CHECK(count <= sizeof words / sizeof words[0]);
     for (uint32_t i = 0; i < count; i++) words[i] = kv_bytes_of(args[i].data, args[i].size);
-    const int result = kv_command(target->import->ctl->kv, KV_READ, words, count, &reply);
+    const enum kv_err result = kv_command(target->import->ctl->kv, KV_READ, words, count, &reply);
     return result == KV_OK ? reply : NULL;
 }
 
