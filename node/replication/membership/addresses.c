@@ -18,7 +18,7 @@ static uint64_t hash_of(const char *address)
     return hash64(address, strlen(address)) | 1;
 }
 
-/* Returns "" for a node that is being removed. */
+/* Returns "" for a node that is joining or being removed. */
 static const char *logged_address(const struct core *core, uint64_t node_id)
 {
     struct guard_configuration newest;
@@ -41,8 +41,9 @@ static bool is_initial(const struct identity *identity, const struct identity_me
 static bool may_have_moved(const struct core *core)
 {
     const char *given = listed_find(core->config, core->identity->name);
-    return given != NULL && !listed_elsewhere(core->config, given) &&
-           strcmp(given, logged_address(core, core->identity->node_id)) != 0;
+    const char *logged = logged_address(core, core->identity->node_id);
+    return given != NULL && logged[0] != 0 && !listed_elsewhere(core->config, given) &&
+           strcmp(given, logged) != 0;
 }
 
 static bool has_moved(const struct core *core)
