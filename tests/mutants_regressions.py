@@ -253,4 +253,11 @@ MUTANTS = [
         "false ? size",
         ["test_conversion vector_tables_that_exceed"],
     ),
+    (
+        "members: a joining node counts as moved",
+        "node/replication/membership/addresses.c",
+        " && logged[0] != 0",
+        "",
+        ["scenarios member.a_joining_node_prefers"],
+    ),
 ]

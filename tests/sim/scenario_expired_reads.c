@@ -238,7 +238,7 @@ TEST(expired_reads, a_clock_step_in_flight_hides_no_renewed_key)
     scenario_end(sim);
 }
 
-/* Both scripts share the lock of the hash. The first restarts with a pause of expiry, and ends if a field is lost. */
+/* The first script restarts with a pause of expiry, and ends if a field is lost. */
 TEST(expired_reads, a_reader_keeps_the_fields_that_another_finds_expired)
 {
     struct sim *sim = begin_with(SPLIT);
@@ -252,6 +252,9 @@ TEST(expired_reads, a_reader_keeps_the_fields_that_another_finds_expired)
     RUN_UNTIL(sim, leader_of(sim, PARTICIPANT)->jobs.paused_ms != 0)
     sim_run_for(sim, 600);
 
+    /* A reader that already holds the database gets this far. A new one waits for the lock. */
+    struct shard *leader = leader_of(sim, PARTICIPANT);
+    EXPECT_FALSE(gc_fields(leader, 0, slice_text("{p}h"), leader->now, 0));
     sim_session_send(second, "EVAL_RO \"return redis.call('get', KEYS[1]) + "
                              "redis.call('hlen', KEYS[2])\" 2 c {p}h");
     EXPECT_TEXT(sim_session_receive(second, 300), "");

@@ -107,6 +107,20 @@ TEST(member, who_slept_while_all_others_were_replaced_finds_the_new_ones)
     scenario_end(sim);
 }
 
+/* The option cluster of the first node still has the old address of the second. */
+TEST(member, a_joining_node_prefers_the_log_to_an_outdated_option)
+{
+    struct sim *sim = begin(2, 3);
+    remove_one(sim, 0);
+    sim_machine_move(sim, 1);
+    wish(sim, SIM_DEED_MOVE, 1, SIM_WISH_VOTER);
+    sim_machine_wipe(sim, 0);
+    sim_machine_join(sim, 0, 0);
+    wish(sim, SIM_DEED_RETURN, 0, SIM_WISH_VOTER);
+    settle(sim);
+    scenario_end(sim);
+}
+
 TEST(member, the_old_disk_of_a_replaced_node_is_set_aside)
 {
     struct sim *sim = begin(3, 2);
