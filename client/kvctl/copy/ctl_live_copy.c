@@ -42,7 +42,8 @@ bool ctl_keyset_add(struct ctl_keyset *names, uint64_t database, struct slice ke
     struct name *name = mem_alloc(sizeof *name + key.size);
     *name = (struct name){database, slice_of(name + 1, key.size)};
     if (key.size > 0) memcpy(name + 1, key.data, key.size);
-    CHECK(tsearch(name, &names->root, compare) != NULL);
+    if (tsearch(name, &names->root, compare) == NULL)
+        fatal(EXIT_BUG, "out of memory: cannot track a changed key");
     names->count++;
     names->size += NAME_OVERHEAD_SIZE + key.size;
     return true;
