@@ -335,6 +335,8 @@ class Table(unittest.TestCase):
         caused |= set(re.findall(r'EXPECT_TRUE\(has_finding\(sim, "(\w+)"', read("tests/sim/scenario_reports.c")
                                  + read("tests/sim/scenario_autopilot.c")))
         caused |= set(re.findall(r'expect_finding\("(\w+)", True', read("tests/cluster/test_rollback.py")))
+        caused |= codes & set(re.findall(r'"(\w+)" in str\(', read("tests/cluster/test_booted_copy.py")
+                                         + read("tests/cluster/test_plan_limits.py")))
         for expected in re.findall(r'EXPECT_(?:ALL_)?FOUND\(.*, "(.+)"\)', read("tests/node/test_doctor.c")):
             caused |= set(re.findall(r"(\w+):", expected))
         self.assertEqual(codes, caused)

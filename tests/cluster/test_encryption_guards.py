@@ -106,7 +106,7 @@ class Members(Case):
     def test_founding_members_that_have_data_warn_and_keep_serving(self):
         keyless, last = self.start_two_without_a_key()
         keyless[0].call("SET", "key", 1)
-        self.assertEqual([b"1"] * 2, [node.call("GET", "key") for node in keyless])
+        wait_until("both have applied it", lambda: all(int(node.status()["keys"]) == 1 for node in keyless))
         last.start()
         wait_until("both warn", lambda: all("stores plaintext" in node.log() for node in keyless))
         self.assertEqual([b"1"] * 2, [node.call("GET", "key") for node in keyless])

@@ -130,6 +130,7 @@ class Restarts(Case):
             small.terminate()
             small.start({"memory-limit": "128mb"})
             wait_until("doctor reports it", lambda: f"{small.name} now allows only 40.0 MiB" in str(leader.call("KV.DOCTOR")), 60)
+            self.assertTrue("index_limit_dropped" in str(leader.call("KV.DOCTOR")))
             small.call("CONFIG", "SET", "memory-limit", "512mb")
             wait_until("the finding ends", lambda: "index_limit_dropped" not in str(leader.call("KV.DOCTOR")), 60)
 
