@@ -1,5 +1,6 @@
 #include "node/search/checkpoint_format.h"
 
+#include <math.h>
 #include <stddef.h>
 #include <utf8proc.h>
 
@@ -102,6 +103,17 @@ void checkpoint_encode(struct checkpoint_stream *stream, const struct search_doc
     encode_counts(stream, document, out);
 }
 
+static bool are_valid_vectors(struct slice vectors, uint32_t dimensions)
+{
+    const uint64_t step = vector_stored_size(dimensions);
+    bool is_valid = vectors.size % step == 0;
+    for (uint64_t at = 0; at < vectors.size && is_valid; at += step) {
+        const struct stored_vector *vector = (const void *)(vectors.data + at);
+        for (uint32_t i = 0; i < dimensions; i++) is_valid &= isfinite(vector->elements[i]) != 0;
+    }
+    return is_valid;
+}
+
 /* Queries read the data of a value without bounds checks. @end is where that of the previous one ends. */
 static bool has_valid_data(const struct schema_field *field, const struct search_value *value,
                            struct slice data, uint64_t *end)
@@ -115,7 +127,8 @@ static bool has_valid_data(const struct schema_field *field, const struct search
     }
     if (*end > data.size) return false;
     if (field->kind == SCHEMA_VECTOR)
-        return value->size % vector_stored_size(field->vector.dimensions) == 0;
+        return are_valid_vectors(slice_of(data.data + value->offset, value->size),
+                                 field->vector.dimensions);
     return field->kind != SCHEMA_NUMERIC || value->size == sizeof(double);
 }
 
