@@ -30,6 +30,33 @@ TEST(receipt, the_prepared_position_counts_once_it_is_committed)
     fixture_close(&f);
 }
 
+TEST(receipt, an_expired_field_is_no_write_and_hides_none)
+{
+    static const char *const writes[] = {"HINCRBY h late 1", "HEXPIRE h 99 FIELDS 1 late",
+                                         "HSET h new 1"};
+    struct fixture f;
+    fixture_open(&f);
+    for (uint32_t i = 0; i < 3; i++) {
+        say_ok(&f, "FLUSHALL");
+        EXPECT_TEXT(fixture_say(&f, "HSETEX h EX 1 FIELDS 1 first 1"), ":1\r\n");
+        EXPECT_TEXT(fixture_say(&f, "HSETEX h EX 3 FIELDS 1 second 1"), ":1\r\n");
+        EXPECT_TEXT(fixture_say(&f, "HSETEX h EX 900 FIELDS 1 late 1"), ":1\r\n");
+        say_ok(&f, "KV.RECEIPT PREPARE 1");
+        say_ok(&f, "KV.RECEIPT COMMIT 1 7");
+        fixture_run(&f, 2000);
+        EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1"), NEWER(1, 7));
+        EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1 FIELDS"), NEWER(0, 7));
+        EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1 FIELDS 1"), NEWER(1, 7));
+
+        (void)fixture_say(&f, writes[i]);
+        fixture_run(&f, 2000);
+        EXPECT_TEXT(fixture_say(&f, "HEXISTS h second"), ":0\r\n");
+        EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1 FIELDS"), NEWER(1, 7));
+    }
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1 KEYS"), "-ERR syntax error\r\n");
+    fixture_close(&f);
+}
+
 TEST(receipt, survives_a_restart_and_a_flush_that_leaves_keys)
 {
     struct fixture f;

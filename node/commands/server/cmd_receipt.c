@@ -13,6 +13,8 @@
 
 #define RECEIPT_SIZE 32u
 #define RECEIPTS_MAX 1024u
+#define FIELD_COUNT_MAX 65536u /* They are read without a pause. */
+#define PAGE_COUNT 128u
 
 struct receipt {
     uint64_t id, committed_index, prepared_index, note;
@@ -97,20 +99,63 @@ static bool may_have_lost(struct eval *eval, struct slice key, uint64_t revision
            ownership_revisions(shard, eval->selected, eval->database, key).floor > revision;
 }
 
+/* A change that is not applied yet has no revision, and follows every receipt. */
+static bool is_newer(const struct item *item, uint64_t revision)
+{
+    return item->exists && (item->revision == 0 || item->revision > revision);
+}
+
+/* Expiring a field gives its hash a new revision. This tests whether that was the last change of the elements, and
+ * whether all remaining fields are as they were at @revision. */
+static bool has_only_lost_fields(struct eval *eval, const struct item *hash, uint64_t revision)
+{
+    const struct keydir_entry *entries[PAGE_COUNT];
+    struct metadata metadata;
+    if (hash->type != KEY_HASH || !hash->has_value || !metadata_decode(hash->value, &metadata) ||
+        metadata.events[0] != EVENT_HEXPIRED || (metadata.flags & METADATA_SUBKEYS) == 0 ||
+        !element_id_is_none(&metadata.delta) || metadata.count > FIELD_COUNT_MAX)
+        return false;
+
+    const uint16_t space = space_of_elements(eval->database);
+    const bool is_applied = eval->is_local || eval->is_applied ||
+                            !batches_may_have(&eval->shard->batches, space);
+    const struct order_range range = order_range(eval->shard, space, &metadata.id, ELEMENT_NAME,
+                                                 is_applied);
+    const uint64_t end = order_count(&range);
+    for (uint64_t first = 0; first < end; first += PAGE_COUNT) {
+        const uint32_t count = end - first < PAGE_COUNT ? (uint32_t)(end - first) : PAGE_COUNT;
+        work_charge_units(&eval->shard->work, count);
+        order_list(&range, first, count, entries);
+        for (uint32_t i = 0; i < count; i++) {
+            const struct item field = is_applied ? view_item(entries[i])
+                                                 : view_find(eval->shard, space,
+                                                             keydir_entry_key(entries[i]), false);
+            if (is_newer(&field, revision)) return false;
+        }
+    }
+    return true;
+}
+
 void cmd_kv_newer(struct eval *eval)
 {
     struct item item;
     struct slice list;
     uint64_t id = 0;
+    const bool compares_fields = eval->count > 3;
+    if (eval->count > 5 || (compares_fields && !slice_equal_fold(eval->args[3], "fields"))) {
+        (void)eval_syntax_error(eval); /* Always false. */
+        return;
+    }
     if (!eval_uint(eval, 2, &id) || !read_list(eval, &item, &list)) return;
     const struct receipt receipt = find(list, id);
+    uint64_t revision = revision_of(receipt.committed_index, UINT16_MAX);
+    if (eval->count == 5 && !eval_uint(eval, 4, &revision)) return;
 
-    /* A change that is not applied yet has no revision, and follows every receipt. */
     item = eval_peek(eval, eval->args[1]);
-    const uint64_t revision = revision_of(receipt.committed_index, UINT16_MAX);
-    const bool is_older = item.revision != 0 && item.revision <= revision;
+    const bool was_written = is_newer(&item, revision) &&
+                             !(compares_fields && has_only_lost_fields(eval, &item, revision));
     resp_put_array(eval->out, 3);
-    resp_put_int(eval->out, item.exists && !is_older);
+    resp_put_int(eval->out, was_written);
     resp_put_int(eval->out, receipt.committed_index != 0 ? (int64_t)receipt.note : -1);
     resp_put_int(eval->out, !item.exists && (receipt.committed_index == 0 ||
                                              may_have_lost(eval, eval->args[1], revision)));
