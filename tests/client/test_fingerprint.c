@@ -31,6 +31,7 @@ TEST(fingerprint, a_key_may_vanish_only_when_it_is_due)
     EXPECT_FALSE(fingerprint_matches(written, absent, EARLY_MS));
     EXPECT_FALSE(fingerprint_matches(written, hash_of("v", DUE_MS + 1, 0), EARLY_MS));
     EXPECT_FALSE(fingerprint_matches(written, hash_of("v", 0, 0), DUE_MS));
+    EXPECT_FALSE(fingerprint_matches(written, hash_of("v", 2 * DUE_MS, 0), DUE_MS));
     EXPECT_FALSE(fingerprint_matches(absent, written, DUE_MS));
 }
 
@@ -40,6 +41,7 @@ TEST(fingerprint, an_expired_field_hides_no_change_to_the_others)
     EXPECT_TRUE(fingerprint_matches(written, hash_of("v", 0, 0), DUE_MS));
     EXPECT_FALSE(fingerprint_matches(written, hash_of("v", 0, 0), EARLY_MS));
     EXPECT_FALSE(fingerprint_matches(written, hash_of("w", 0, 0), DUE_MS));
+    EXPECT_FALSE(fingerprint_matches(written, (struct fingerprint){0}, DUE_MS));
 }
 
 /* Compares two inventories that also have a key which expires early, and is gone from the second. */

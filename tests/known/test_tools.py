@@ -66,22 +66,14 @@ class MissedOnStandby(WithStandby):
         with expected_failure("restored"):
             self.assertFalse(happens(lambda: self.theirs.call("EXISTS", "session"), 30), "restored")
 
-    def test_a_sharded_primary_hides_no_deletion_of_a_key_with_a_ttl(self):
-        self.cluster.add_shard()
-        self.replace_archive(("SETEX", "session", 900, "old"))
-        self.follow().kill()
-        self.theirs.call("DEL", "session")
-        self.ours.call("SETEX", "session", 900, "renewed")
-        self.start()
-        with expected_failure("restored"):
-            self.assertFalse(happens(lambda: self.theirs.call("EXISTS", "session"), 30), "restored")
-
-    def test_a_restart_hides_no_write_to_a_field_with_a_ttl(self):
-        self.replace_archive(("HSETEX", "hash", "EX", 900, "FIELDS", 1, "field", "old"))
-        self.follow().kill()
-        self.theirs.call("HSETEX", "hash", "EX", 900, "FIELDS", 1, "field", "newer")
+    def test_an_expired_field_hides_no_write_to_another(self):
+        self.ours.call("HSETEX", "hash", "EX", 900, "FIELDS", 1, "field", "old")
+        follower = self.follow()
+        self.ours.call("HSETEX", "hash", "EX", 20, "FIELDS", 1, "early", 1)
+        self.catch_up(follower, self.ours, self.theirs)
+        self.theirs.call("HSETEX", "hash", "KEEPTTL", "FIELDS", 1, "field", "newer")
+        wait_until("a field is about to expire", lambda: self.ours.call("HTTL", "hash", "FIELDS", 1, "early") <= [2], 30)
         self.ours.call("DEL", "hash")
-        self.start()
         with expected_failure("replaced"):
             self.assertFalse(happens(lambda: self.theirs.call("HGET", "hash", "field") != b"newer", 30), "replaced")
 
@@ -108,24 +100,6 @@ class FalseConflict(WithImport):
         wait_until("a key is about to expire", lambda: self.ours.call("PTTL", "first") < 1000, 30)
         with expected_failure("conflict: "):
             self.assertTrue(self.repeat())
-
-
-class ExpiredField(WithStandby):
-    def expire_after(self, copy):
-        self.replace_archive(("HSETEX", "hash", "EX", 900, "FIELDS", 1, "late", 1), ("HSETEX", "hash", "EX", 8, "FIELDS", 1, "early", 1))
-        copy()
-        self.replace_archive(("HSET", "hash", "new", 1))
-        wait_until("the field expires", lambda: self.theirs.call("HGETALL", "hash") == [b"late", b"1"], 30)
-
-    def test_an_import_is_repeated(self):
-        self.expire_after(lambda: self.kvctl(self.standby, "import", self.archive))
-        with expected_failure('conflict: "hash"'):
-            self.assertTrue(self.kvctl(self.standby, "import", self.archive))
-
-    def test_a_follower_restarts_after_a_gap(self):
-        self.expire_after(lambda: self.follow().kill())
-        with expected_failure("conflict"):
-            self.assertTrue(self.follow())
 
 
 if __name__ == "__main__":

@@ -48,10 +48,14 @@ bool fingerprint_is_due(struct fingerprint print, uint64_t now_ms)
 bool fingerprint_matches(struct fingerprint written, struct fingerprint found, uint64_t now_ms)
 {
     const bool is_due = fingerprint_is_due(written, now_ms);
-    if (written.stable == FINGERPRINT_ANY || (is_due && found.stable == FINGERPRINT_ABSENT))
-        return true;
-    return written.stable == found.stable &&
-           (is_due || written.timed == 0 || written.timed == found.timed);
+    const bool is_over = written.end_s <= now_ms / 1000 + FINGERPRINT_CLOCK_ERROR_S;
+    if (written.stable == FINGERPRINT_ANY) return true;
+    if (is_due && found.stable == FINGERPRINT_ABSENT) return is_over || written.timed == 0;
+    if (written.stable != found.stable) return false;
+    if (written.timed == 0 || written.timed == found.timed) return true;
+
+    /* Expiry can remove fields, but it never postpones the end of a key. */
+    return is_due && (is_over ? found.end_s <= written.end_s : found.end_s == written.end_s);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */

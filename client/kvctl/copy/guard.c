@@ -94,8 +94,15 @@ static uint64_t count_existing(struct guard *guard, const struct group *group)
 static void request_age(const struct guard *guard, struct slice key)
 {
     struct buf *out = &guard->target->redis.out;
+    const struct slice args[] = {slice_text("KV.NEWER"), key, TARGET_NUMBER(guard->receipt.id),
+                                 slice_text("FIELDS"), TARGET_NUMBER(guard->revision)};
+    const bool compares_fields = guard->receipt.is_supported &&
+                                 (!guard->is_repeat ||
+                                  guard_get_note(guard, GUARD_FIELDS_NOTE) != 0);
     if (guard->age == GUARD_BY_RECEIPT) {
-        resp_put_command(out, TARGET_COMMAND("KV.NEWER", key, TARGET_NUMBER(guard->receipt.id)));
+        resp_put_command(out, args, compares_fields ? 4 : 3);
+    } else if (compares_fields) {
+        resp_put_command(out, args, 5);
     } else {
         resp_put_command(out, TARGET_COMMAND("KV.TXN", slice_text("IF"), slice_text("1"),
                                              slice_text("REVISION"), key, slice_text(">"),

@@ -18,6 +18,9 @@
 
 #define GUARD_ALL_DATABASES UINT32_MAX
 #define GUARD_FLUSHED UINT64_MAX
+/* With this note, a hash that has lost a field to expiry is as old as its newest field. That would hide an earlier
+ * HDEL, so a repeated import sets it only if the inventory matches. */
+#define GUARD_FIELDS_NOTE "fields"
 
 /* Which of the existing keys without a fingerprint are newer than the command. */
 enum guard_age { GUARD_NONE_NEWER, GUARD_BY_RECEIPT, GUARD_BY_REVISION, GUARD_ALL_NEWER };

@@ -92,7 +92,8 @@ static void read_changes(struct guard *guard, const struct receipt *since, enum 
         target_select(target, keys[0].database);
         for (uint32_t i = 0; i < count; i++)
             resp_put_command(&target->redis.out,
-                             TARGET_COMMAND("KV.NEWER", keys[i].key, TARGET_NUMBER(since->id)));
+                             TARGET_COMMAND("KV.NEWER", keys[i].key, TARGET_NUMBER(since->id),
+                                            slice_text("FIELDS")));
         (void)target_expect(target, "SELECT");
         for (uint32_t i = 0; i < count; i++) {
             const struct resp_node *reply = target_read(target);
@@ -306,6 +307,8 @@ bool guard_recall_inventory(struct guard *guard)
         is_intact = load(&guard->whole, &recall.recorded) &&
                     find_match(&recall, ALL_EXTRAS, ALL_EXTRAS);
     }
+    if (is_intact && (recall.recorded.used >> INVENTORY_FIELDS & 1) != 0)
+        guard_set_note(guard, GUARD_FIELDS_NOTE, 1);
     if (is_intact && has_doubt) warn_of_expiry(&recall);
     if (!is_intact) fingerprint_visit(&census->missing, assume_deleted, guard);
 

@@ -164,6 +164,15 @@ void mirror_refresh_fingerprints(struct mirror *mirror);
 /* Call after each commit, so that a standby's receipt follows its last key. A flush may have deleted receipts. */
 void mirror_renew_receipt(struct mirror *mirror, bool has_flushed);
 
+/* ---- mirror_offsets.c: the clock offsets of relative TTLs ------------------------------------ */
+
+/* To move the target's TTLs to the source's current offsets, call the first two before writing, and the third after. */
+void mirror_adopt_offsets(struct mirror *mirror);
+void mirror_retract_offsets(struct mirror *mirror);
+void mirror_record_offsets(struct mirror *mirror);
+/* Gives the datasets the offsets of the last follower. Returns false if some are unknown. */
+bool mirror_recall_offsets(struct mirror *mirror);
+
 /* ---- mirror_index.c: search indexes ---------------------------------------------------------- */
 
 /* Creates the source's indexes on the target, or reports that the copy omits them. With @prunes, it also drops those

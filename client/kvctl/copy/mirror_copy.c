@@ -251,16 +251,6 @@ void mirror_copy_definitions(struct mirror *mirror, bool prunes)
     mirror_copy_indexes(mirror, prunes);
 }
 
-static void adopt_offsets(struct mirror *mirror)
-{
-    for (uint32_t id = 0; id < mirror->shard_end; id++) {
-        struct mirror_shard *shard = mirror->shards[id];
-        if (shard != NULL)
-            shard->dataset.offset_ms = store_offset(shard->dataset.store, UINT64_MAX);
-    }
-    mirror->has_stale_expiries = false;
-}
-
 /* Returns false if the copy would destroy data. */
 static bool rehearse(struct mirror *mirror, bool is_first)
 {
@@ -278,7 +268,7 @@ static bool rehearse(struct mirror *mirror, bool is_first)
 
 void mirror_copy(struct mirror *mirror, bool is_first)
 {
-    adopt_offsets(mirror);
+    mirror_adopt_offsets(mirror);
     if (!copy_check_room(&mirror->copy) || !rehearse(mirror, is_first)) return;
     mirror->import->copy_count++;
     mirror->libraries_hash = 0;
@@ -287,6 +277,7 @@ void mirror_copy(struct mirror *mirror, bool is_first)
         mirror_oust_followers(mirror);
     }
     if (!target_commit(&mirror->target, &(struct target_checkpoint){0})) return;
+    mirror_retract_offsets(mirror);
     mirror_begin_writing(mirror);
     mirror_copy_definitions(mirror, mirror->copy.prunes);
     copy_keys(&mirror->copy);
@@ -294,16 +285,19 @@ void mirror_copy(struct mirror *mirror, bool is_first)
     if (mirror->guard.bridges && mirror_is_ok(mirror) && target_commit(&mirror->target, NULL))
         mirror_renew_receipt(mirror, false);
     mirror_commit(mirror);
+    mirror_record_offsets(mirror);
 }
 
 /* The target keeps its checkpoint, because a run that resumes from it does this again. */
 void mirror_update_expiries(struct mirror *mirror)
 {
-    adopt_offsets(mirror);
+    mirror_adopt_offsets(mirror);
+    mirror_retract_offsets(mirror);
     mirror->walks_relative = true;
     copy_update(&mirror->copy);
     mirror->walks_relative = false;
     mirror_commit(mirror);
+    mirror_record_offsets(mirror);
 }
 
 void mirror_require_empty(struct mirror *mirror)

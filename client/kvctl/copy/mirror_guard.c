@@ -16,6 +16,7 @@
 #define CHECKED_SIZE_PER_MS (4u * KIB)
 #define BURST_MS 2000
 #define ELEMENT_SIZE_ASSUMED 32u
+#define CLOCK_ERROR_MS (1000u * FINGERPRINT_CLOCK_ERROR_S)
 
 /* The last run of an export. It stores this note after the fingerprints of all keys that it has found. */
 enum mode { MODE_UNKNOWN, MODE_PLAIN, MODE_PRUNES };
@@ -153,6 +154,7 @@ void mirror_renew_receipt(struct mirror *mirror, bool has_flushed)
     if (!mirror->is_standby) return;
     if (has_flushed) {
         guard->changed = GUARD_ALL_DATABASES;
+        if (!mirror->has_stale_expiries) mirror_record_offsets(mirror);
         guard_open_definitions(guard, &guard->receipt);
         guard_record_definitions(guard, FINGERPRINT_LIBRARIES);
         guard_record_definitions(guard, FINGERPRINT_INDEXES);
@@ -178,17 +180,22 @@ static struct metadata metadata_of(struct mirror *mirror, uint32_t database,
     return collection.metadata;
 }
 
-/* The target may still have a key or a field that has expired by the dataset's clock. @knows_expiry: it has the key's
- * own expiry time exactly. */
+/* @knows_times: the target has the expiry times of the dataset. */
 static struct fingerprint fingerprint_of_item(struct mirror *mirror, uint32_t database,
-                                              const struct dataset_item *item, bool knows_expiry)
+                                              const struct dataset_item *item, bool knows_times)
 {
-    const struct metadata hash = item->type == KEY_HASH ? metadata_of(mirror, database, item)
-                                                        : (struct metadata){0};
-    const bool knows_times = knows_expiry && item->expiry_ms != 0 &&
-                             (hash.dues[0] | hash.dues[1]) == 0;
+    struct dataset *dataset = &mirror_owner(mirror, database, item->key)->dataset;
     struct rdb_entry entry;
-    if (mirror_encode(mirror, database, item, &entry) != ENCODER_OK) return any;
+    /* The target may still have what has just expired by the dataset's clock. */
+    const uint64_t now_ms = dataset->now_ms;
+    dataset->now_ms = now_ms > CLOCK_ERROR_MS ? now_ms - CLOCK_ERROR_MS : 0;
+    const enum encoder_result result = mirror_encode(mirror, database, item, &entry);
+    dataset->now_ms = now_ms;
+
+    if (result == ENCODER_EXPIRED && knows_times && mirror->guard.receipt.exists &&
+        mirror->is_standby)
+        return (struct fingerprint){.stable = FINGERPRINT_ABSENT};
+    if (result != ENCODER_OK) return any;
     const struct fingerprint print = guard_fingerprint(&mirror->guard, &entry);
     return knows_times ? print : fingerprint_without_times(print);
 }
@@ -217,15 +224,11 @@ static void recall_definitions(struct mirror *mirror)
 void mirror_assume_keys(struct mirror *mirror)
 {
     const enum standby_state previous = mirror->target.previous_state;
-    const struct dataset *first = &mirror->shards[0]->dataset;
-    /* The last follower may have been moving the TTLs to another clock offset. The marker has only that of shard 0. */
-    const bool knows_expiry = !mirror->set->is_sharded &&
-                              mirror->target.previous_digest.definitions != 0 &&
-                              first->offset_ms == store_offset(first->store, UINT64_MAX);
+    const bool knows_offsets = mirror_recall_offsets(mirror);
     for (struct mirror_walk walk = {.mirror = mirror, .activity = "resuming"};
          mirror_next(&walk);) {
         const struct fingerprint print = fingerprint_of_item(mirror, walk.database, &walk.item,
-                                                             knows_expiry);
+                                                             knows_offsets);
         guard_remember(&mirror->guard, id_of(mirror, walk.database, walk.item.key), print);
         if (print.stable != FINGERPRINT_ANY && print.due_s == 0)
             guard_warn(&mirror->guard, "the standby's keys and fields with a TTL",
@@ -266,6 +269,7 @@ void mirror_survey_standby(struct mirror *mirror)
     if (!guard->receipt.exists) guard_adopt_definitions(guard);
     recall_definitions(mirror);
     guard->age = age_of_standby(mirror);
+    guard_set_note(guard, GUARD_FIELDS_NOTE, 1);
     guard_survey(guard, recorded != 0);
     if (!mirror_is_ok(mirror)) return;
 
@@ -308,7 +312,11 @@ static struct fingerprint try_fingerprint(struct mirror *mirror, uint32_t databa
     }
     if (mirror->checked_ms < now_ms - BURST_MS) mirror->checked_ms = now_ms - BURST_MS;
     if (size > SMALL_SIZE) mirror->checked_ms += (int64_t)(size / CHECKED_SIZE_PER_MS);
-    return fingerprint_of_item(mirror, database, item, true); /* Each patch sets the expiry. */
+
+    /* Each patch sets the key's expiry, but not that of all fields. */
+    const bool has_stale_fields = mirror->has_stale_expiries && item->type == KEY_HASH &&
+                                  metadata.dues[0] != 0;
+    return fingerprint_of_item(mirror, database, item, !has_stale_fields);
 }
 
 void mirror_announce_patch(struct mirror *mirror, uint32_t database,
