@@ -1,7 +1,7 @@
 /* The offsets from each shard's log time to Unix time, with which a mirror converts relative TTLs.
  *
- * A restarted follower needs them to compute the expiry times that the last one wrote. A standby therefore has a receipt
- * with each shard's offset, except while its TTLs are being moved to another. */
+ * A restarted follower needs them to compute the expiry times that the last one wrote. A standby therefore has a
+ * receipt with each shard's offset, except while its TTLs are being moved to another. */
 #include "client/kvctl/copy/mirror.h"
 
 #define UNKNOWN 0u
