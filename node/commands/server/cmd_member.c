@@ -11,6 +11,7 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/replication/bootstrap/identity.h"
+#include "node/replication/membership/addresses.h"
 #include "node/replication/membership/member_admission.h"
 #include "node/replication/membership/member_reconcile.h"
 #include "node/replication/membership/member_reconcile_view.h"
@@ -367,6 +368,38 @@ static bool is_address_used(struct request *request, const struct config_member 
     return true;
 }
 
+/* A new node dials the addresses in the log. If this cluster was booted from copies, the originals are there, and would
+ * adopt its membership. So the addresses of the option `cluster` are logged first.
+ * Returns false after an error reply. */
+static bool log_addresses(struct request *request)
+{
+    struct core *core = request->core;
+    const struct guard_configuration *members = &request->view.members;
+    for (uint32_t i = 0; i < members->count && !request->is_dry_run; i++) {
+        struct guard_configuration next = *members;
+        struct guard_member *member = &next.members[i];
+        member->address = addresses_unlogged(core, member->id);
+        if (member->address == NULL || strcmp(member->address, members->members[i].address) == 0)
+            continue;
+
+        struct buf text = {0};
+        const enum member_check_answer answer = member_check_decide(&request->view.member_check,
+                                                                    members, &next, &text);
+        buf_close(&text);
+        /* Swapped addresses cannot be logged, and only a replacement may be able to end a quarantine. */
+        if (is_permanent(answer)) continue;
+        if (answer == MEMBER_CHECK_QUARANTINED && request->next.count < members->count) continue;
+
+        if (core->member_reconcile->mover == 0)
+            member_reconcile_move(core, member->id, member->address);
+        return eval_errorf(request->eval,
+                           "REFUSED busy the member list is first being updated from the option "
+                           "cluster: try again, or run `kvctl member address %s %s`",
+                           name_of(request, member->id), member->address);
+    }
+    return true;
+}
+
 static void expect_node(struct request *request, const struct conf_change *row)
 {
     if (request->text.size > 0) buf_text(&request->text, ". ");
@@ -407,7 +440,7 @@ static void add(struct request *request)
         (void)reject(request, member_check_code(answer));
         return;
     }
-    if (is_address_used(request, &member) || !admit(request)) return;
+    if (is_address_used(request, &member) || !admit(request) || !log_addresses(request)) return;
     /* A transient obstacle is not reported. */
     if (answer != MEMBER_CHECK_OK) request->text.size = 0;
     /* The address and the name's spelling are part of the intent's key, so a change needs a new key. */
@@ -583,7 +616,7 @@ static void replace(struct request *request)
             return;
         gone = *other; /* The node was removed already, or is still expected. */
     }
-    if (!admit(request) || !has_room(request)) return;
+    if (!admit(request) || !has_room(request) || !log_addresses(request)) return;
     if (address.size == 0) {
         const struct guard_member *old = member_reconcile_member(&request->view.members, gone.id);
         address = slice_text(old != NULL ? old->address : gone.address);

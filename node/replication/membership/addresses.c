@@ -79,6 +79,18 @@ const char *addresses_choose(struct core *core, const struct identity_member *me
     return is_first || *overridden == logged ? given : member->address;
 }
 
+const char *addresses_unlogged(const struct core *core, uint64_t node_id)
+{
+    const struct peer *peer = peers_find(core->peers, node_id);
+    const uint64_t overridden = peer != NULL ? peer->overridden : core->peering->overridden;
+    if (overridden != hash_of(logged_address(core, node_id))) return NULL;
+    /* The member evidently is not where the option puts it. */
+    if (peer != NULL && peer->is_connected && peer->dialed != hash_of(peer->listed_address))
+        return NULL;
+    if (peer == NULL && !may_have_moved(core)) return NULL;
+    return listed_find(core->config, peers_name(core->peers, node_id));
+}
+
 const char *addresses_alternative(const struct core *core, const struct peer *peer)
 {
     const char *announced = peer->is_known ? peer->identity.peer_address : NULL;

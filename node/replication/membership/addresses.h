@@ -24,6 +24,8 @@ struct peer;
 /* Returns the listed address of @member, which has the logged one. @overridden is the member's field of that name. */
 const char *addresses_choose(struct core *core, const struct identity_member *member,
                              uint64_t *overridden);
+/* Returns the option's address for a member if it applies instead of the logged one. Otherwise NULL. */
+const char *addresses_unlogged(const struct core *core, uint64_t node_id);
 /* Returns the address to dial in turn with the listed one, or NULL. */
 const char *addresses_alternative(const struct core *core, const struct peer *peer);
 /* The host calls this before core_peer_up(), with the address that it has reached. */
