@@ -215,6 +215,7 @@ struct change {
     bool is_awaited;
     bool is_quiet;
     bool is_confirmed;
+    bool is_announced;   /* the members dial the new address even without a leader */
     bool is_resumed;     /* an earlier command has made the replacement, and the new node runs */
     bool is_removal;     /* the step of a replacement in which the old member is removed */
     int64_t until_ms;    /* deadline for waiting; INT64_MAX: none */
@@ -436,6 +437,13 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
     const struct kv_reply *reply = NULL;
     enum kv_err err = send_change(ctl, change, change->is_dry_run ? "DRYRUN" : NULL, &reply);
     if (resume(ctl, change, err)) return CTL_DONE;
+    if (change->is_announced &&
+        (err == KV_ERR_TIMEOUT || err == KV_ERR_REFUSED || err == KV_ERR_UNKNOWN))
+        return ctl_complain(ctl, CTL_UNKNOWN, "no_leader",
+                            "no leader has confirmed the change, but the members may have admitted "
+                            "%s at %s. Repeat the command once there is a quorum: `kvctl doctor` "
+                            "shows which voters are missing",
+                            change->name, change->address);
     if (!ctl_problems_need_confirmation(ctl, err)) return read_outcome(ctl, change, err, reply);
 
     err = send_change(ctl, change, "DRYRUN", &reply);
@@ -576,9 +584,12 @@ static void put_change_json(const struct change *change)
     ctl_json_end_line();
 }
 
-static void put_start(const struct ctl *ctl, const struct change *change)
+static void put_start(const struct ctl *ctl, const struct change *change,
+                      const struct members *members)
 {
-    const char *address = change->address[0] != 0 ? change->address : change->before.peer;
+    const struct member *expected = find_new(members, change);
+    const char *listed = expected != NULL ? expected->peer : change->before.peer;
+    const char *address = change->address[0] != 0 ? change->address : listed;
     if (change->is_resumed) {
         (void)puts(change->text);
         return;
@@ -650,6 +661,7 @@ static enum ctl_exit perform(struct ctl *ctl, const struct ctl_args *args, struc
                                 ? fetch_any_members(ctl, ctl->timeout_ms, &members)
                                 : fetch_members(ctl, ctl->timeout_ms, &members);
     if (err != KV_OK) return fail(ctl, err);
+    change->is_announced = is_stale(&members) && !change->is_dry_run;
     const struct member *before = find_name(&members, change->name);
     if (before != NULL) {
         change->before = *before;
@@ -673,7 +685,7 @@ static enum ctl_exit perform(struct ctl *ctl, const struct ctl_args *args, struc
                                                                 : "",
                      change->text, change->text[0] != 0 ? "\n" : "");
     } else if (!ctl->json && adds_node) {
-        put_start(ctl, change);
+        put_start(ctl, change, &members);
         (void)fflush(stdout);
     }
     if (change->is_awaited) exit = await(ctl, change, &members);

@@ -38,8 +38,11 @@ COLD enum core_result core_park(struct core *core, struct session *session, cons
     const uint64_t waited_ms = core->now_ms - session->parked_ms;
     if (waited_ms < core->config->park_ms) return CORE_LATER;
     if ((call->command->flags & CMD_TOPOLOGY) != 0 ||
-        !workers_include(&core->relay->workers, session))
-        return core_fail(session, FORWARD_NO_LEADER_TEXT);
+        !workers_include(&core->relay->workers, session)) {
+        if (call->command->routing != ROUTING_MEMBERSHIP)
+            return core_fail(session, FORWARD_NO_LEADER_TEXT);
+        return core_fail(session, cmd_member_parked_error(core, session, call->args, call->count));
+    }
     if (waited_ms >= pending_timeout_ms(core, session)) pending_disconnect(core, session);
     return CORE_LATER;
 }

@@ -3,18 +3,22 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/commands/audited.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/replication/bootstrap/roster.h"
 #include "node/replication/claim.h"
+#include "node/replication/forwarding/forward.h"
 #include "node/replication/membership/addresses.h"
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
+#include "node/server/acl/audit_log.h"
 #include "node/server/session/session.h"
 #include "node/server/session/session_route.h"
 #include "node/server/util/context.h"
 #include "raft/guard.h"
+#include "storage/base/hash.h"
 
 #define ANNOUNCE_MS 200u
 #define LIST_MS 500u /* Clients soon try another node. */
@@ -35,14 +39,26 @@ static uint64_t find_member(const struct peers *peers, struct slice name)
     return count == 1 ? found : 0;
 }
 
-static void announce_move(struct core *core, const struct slice *args, uint32_t count)
+/* Returns the member whose address the command changes, or 0. */
+static uint64_t find_moved(const struct core *core, const struct slice *args, uint32_t count)
 {
     const bool is_change = count == 4 || (count == 5 && slice_equal_fold(args[4], "confirm"));
-    if (!is_change || args[3].size > ADDRESS_SIZE_MAX || core->now_ms < core->peering->announce_ms)
-        return;
+    if (!is_change || !slice_equal_fold(args[1], "address") || args[3].size > ADDRESS_SIZE_MAX)
+        return 0;
+    return find_member(core->peers, args[2]);
+}
+
+static void announce_move(struct core *core, const struct session *session,
+                          const struct slice *args, uint32_t count)
+{
+    const uint64_t node_id = find_moved(core, args, count);
+    if (node_id == 0 || core->now_ms < core->peering->announce_ms) return;
     core->peering->announce_ms = core->now_ms + ANNOUNCE_MS;
-    const uint64_t node_id = find_member(core->peers, args[2]);
-    if (node_id == 0) return;
+
+    /* This has an effect even if the command fails, or its client leaves before the reply. */
+    const uint64_t hash = hash64_seeded(args[3].data, args[3].size, session->id ^ node_id);
+    if (!audited_is_repeated(core->audited_reads, hash, core->now_ms))
+        audit_log_command(core, session, "members", args, count, slice_text("announced"));
     addresses_anticipate(core, node_id, args[3]);
     ping_announce_move(core, node_id, args[3]);
 }
@@ -87,6 +103,16 @@ bool cmd_member_parked_run(struct core *core, struct session *session, const str
                            uint32_t count)
 {
     if (core->shard->id != 0 || core->peers->self_refused || !claim_is_stalled(core)) return false;
-    if (slice_equal_fold(args[1], "address")) announce_move(core, args, count);
+    announce_move(core, session, args, count);
     return slice_equal_fold(args[1], "list") && list_members(core, session);
+}
+
+const char *cmd_member_parked_error(const struct core *core, const struct session *session,
+                                    const struct slice *args, uint32_t count)
+{
+    if (core->peering->announce_ms <= session->parked_ms || find_moved(core, args, count) == 0)
+        return FORWARD_NO_LEADER_TEXT;
+    /* Not UNCERTAIN: released versions of kvctl must retry until the election is over. */
+    return "CLUSTERDOWN no leader is known: the member list is unchanged, but the members may "
+           "have admitted the node at this address; repeat the command";
 }

@@ -20,5 +20,8 @@ struct session;
  * to a LIST, without which released versions of kvctl do not send ADDRESS. */
 bool cmd_member_parked_run(struct core *core, struct session *session, const struct slice *args,
                            uint32_t count);
+/* Returns the error for such a command that has waited in vain. */
+const char *cmd_member_parked_error(const struct core *core, const struct session *session,
+                                    const struct slice *args, uint32_t count);
 
 #endif
