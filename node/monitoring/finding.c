@@ -10,25 +10,45 @@ static const struct consequence {
     const char *cause, *effect;
     bool is_global; /* also suppresses the effect on other members and the cluster */
 } consequences[] = {
-    {"disk_full", "disk_nearly_full", false},    {"disk_full", "disk_slow", false},
-    {"disk_full", "member_lags", false},         {"disk_hangs", "disk_slow", false},
-    {"disk_hangs", "member_lags", false},        {"disk_hangs", "member_unreachable", false},
-    {"disk_slow", "member_lags", false},         {"disk_slow", "frequent_elections", true},
-    {"quarantined", "member_lags", false},       {"quarantined", "damaged", false},
-    {"quarantined", "was_damaged", false},       {"damaged", "was_damaged", false},
-    {"repairing", "member_lags", false},         {"repairing", "member_unreachable", false},
-    {"refused", "member_lags", false},           {"refused", "member_unreachable", false},
-    {"refused", "not_examined", false},          {"member_unreachable", "member_lags", false},
-    {"member_unreachable", "link_down", true},   {"member_down", "member_lags", false},
-    {"member_hangs", "member_lags", false},      {"member_cut_off", "member_lags", false},
-    {"member_down", "link_down", false},         {"disk_hangs", "member_hangs", false},
-    {"disk_hangs", "member_cut_off", false},     {"refused", "member_cut_off", false},
-    {"member_flaps", "member_lags", false},      {"member_flaps", "frequent_elections", true},
-    {"index_full", "index_nearly_full", false},  {"no_majority", "no_leader", true},
-    {"no_majority", "member_unreachable", true}, {"no_majority", "link_down", true},
-    {"no_majority", "frequent_elections", true}, {"no_leader", "frequent_elections", true},
-    {"shard_zones", "zone_quorum", false},       {"member_held", "member_unreachable", false},
-    {"member_held", "member_down", false},       {"member_held", "member_cut_off", false},
+    {"disk_full", "disk_nearly_full", false},
+    {"disk_full", "disk_slow", false},
+    {"disk_full", "member_lags", false},
+    {"disk_hangs", "disk_slow", false},
+    {"disk_hangs", "member_lags", false},
+    {"disk_hangs", "member_unreachable", false},
+    {"disk_slow", "member_lags", false},
+    {"disk_slow", "frequent_elections", true},
+    {"quarantined", "member_lags", false},
+    {"quarantined", "damaged", false},
+    {"quarantined", "was_damaged", false},
+    {"damaged", "was_damaged", false},
+    {"repairing", "member_lags", false},
+    {"repairing", "member_unreachable", false},
+    {"refused", "member_lags", false},
+    {"refused", "member_unreachable", false},
+    {"refused", "not_examined", false},
+    {"member_unreachable", "member_lags", false},
+    {"member_unreachable", "link_down", true},
+    {"member_down", "member_lags", false},
+    {"member_hangs", "member_lags", false},
+    {"member_cut_off", "member_lags", false},
+    {"member_down", "link_down", false},
+    {"disk_hangs", "member_hangs", false},
+    {"disk_hangs", "member_cut_off", false},
+    {"refused", "member_cut_off", false},
+    {"member_flaps", "member_lags", false},
+    {"member_flaps", "frequent_elections", true},
+    {"index_full", "index_nearly_full", false},
+    {"no_majority", "no_leader", true},
+    {"no_majority", "member_unreachable", true},
+    {"no_majority", "link_down", true},
+    {"no_majority", "frequent_elections", true},
+    {"no_leader", "frequent_elections", true},
+    {"shard_zones", "zone_quorum", false},
+    {"member_held", "member_unreachable", false},
+    {"member_held", "member_down", false},
+    {"member_held", "member_cut_off", false},
+    {"refused", "link_down", true},
 };
 
 const char *finding_severity_name(enum finding_severity severity)
@@ -140,7 +160,9 @@ const char *finding_refusal_advice(const char *name, const char *refusal,
     } else if (strstr(refusal, "older copy") != NULL) {
         (void)snprintf(
             text, FINDING_TEXT_SIZE,
-            "If a copy of this member was booted, stop the copy (docs/operating/copies.md). "
+            "If a copy of this member was booted, stop the copy. If both have served with "
+            "different members, the data has diverged: follow \"After a split\" in "
+            "docs/operating/copies.md before anything else. "
             "Otherwise start the node with the data directory that it last used. If that "
             "is lost or stays refused: `kvctl member replace %s`.",
             name);
