@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
 """F48: release 0.5's procedures for changed addresses, and the copies that look like such a change."""
 
+import json
 import os
+import shutil
 import subprocess
 
 import harness
-from harness import Cluster, wait_until
+from harness import Cluster, Node, wait_until
 from names import Names
 from sharding import ShardedCluster
-from test_booted_copy import HELD, SMALL, Case, wait_log, write
+from test_booted_copy import HELD, SMALL, Case, listing, wait_log, write
 from test_upgrade import build_release, cluster_of
 
 OLD = os.path.join(harness.TOP, "build/release-0.5/bin")
@@ -56,6 +58,28 @@ class Procedures(Case):
         self.set_address(self.move(moved), first)
         self.expect(moved, b"old")
 
+    def test_a_command_that_restores_no_quorum_reports_its_effect(self):
+        cluster = Cluster(4, start=False, **SMALL)
+        first, moved, *down = cluster.nodes
+        first.options["audit"] = os.path.join(cluster.directory, "audit")
+        self.start(cluster.start())
+        for node in down:
+            node.kill()
+        command = ["KV.MEMBER", "ADDRESS", moved.name, f"{moved.host}:{self.move(moved).peer_port}"]
+        wait_log(first, HELD)
+        with self.assertRaisesRegex(Exception, "CLUSTERDOWN.*not executed"):
+            first.call(*command, "DRYRUN")
+        with self.assertRaisesRegex(Exception, "CLUSTERDOWN.*may have admitted"):
+            first.call(*command)
+        with open(first.options["audit"], encoding="ascii") as file:
+            self.assertEqual([command], [one["command"] for one in map(json.loads, file) if one["outcome"] == "announced"])
+
+        address = f"{moved.host}:{self.move(moved).peer_port}"
+        wait_until("it is held", lambda: first.call("KV.MEMBER", "LIST"), 30)
+        done = cluster.kvctl("member", "address", moved.name, address, nodes=[first])
+        self.assertEqual(4, done.returncode, done.stderr)
+        self.assertIn(f"may have admitted {moved.name} at {address}", done.stderr)
+
     def test_all_names_get_new_addresses(self):
         cluster = Cluster(start=False, **SMALL)
         names = Names(cluster.directory)
@@ -82,6 +106,13 @@ class Procedures(Case):
         self.move(moved)
         wait_log(last, "if that is a copy")
 
+    def test_a_voter_of_0_5_moves_a_voter_while_another_is_down(self):
+        # The moved node never sees this command, so it cannot wait for it before it votes.
+        old, moved, last = self.mixed()
+        last.kill()
+        self.cluster.member("ADDRESS", moved.name, f"{moved.host}:{self.move(moved).peer_port}")
+        write(old, "new")
+
     def test_a_voter_of_0_5_confirms_no_copy_that_it_has_not_met(self):
         old, original, last = self.mixed()
         original.kill()
@@ -92,6 +123,54 @@ class Procedures(Case):
         original.start()
         self.cluster.wait_connected()
         self.assertNotIn("neither votes", original.log())
+
+
+class Drills(Case):
+    def change(self, copy, *words):
+        done = self.cluster.kvctl("--timeout", "40s", "member", *words, "--yes", nodes=[copy], timeout=90)
+        self.assertEqual(0, done.returncode, done.stderr)
+        return done.stdout
+
+    def boot(self, cluster, count):
+        """The copies keep the cluster-token. The originals stop, except one, which has no leader to rely on."""
+        self.start(cluster)
+        copies = [self.copy(node) for node in cluster.nodes]
+        for node in cluster.nodes[:2]:
+            node.kill()
+        self.log_size = len(cluster.nodes[-1].log())
+        for copy in copies[:count]:
+            copy.start({"cluster": listing(copies)})
+        write(copies[0], "drill")
+        return copies
+
+    def joiner(self, name, copy):
+        node = Node(name, os.path.join(self.cluster.directory, "joiner"),
+                    copy.options | {"cluster": None, "join": f"{copy.host}:{copy.client_port}"})
+        self.addCleanup(node.kill)
+        return node
+
+    def expect_undisturbed(self):
+        first, _, last = self.cluster.nodes
+        self.assertNotRegex(last.log()[self.log_size:], "refuses|membership has changed")
+        self.expect(first.start(), b"old")
+        write(last, "new")
+
+    def test_members_are_moved_added_and_removed(self):
+        first, second, _ = self.boot(ShardedCluster(3, split=[0], **SMALL), 3)
+        self.set_address(first, first)
+        extra = self.joiner("extra", first).start()
+        self.change(first, "add", extra.name, f"{extra.host}:{extra.peer_port}", "--wait")
+        self.change(first, "remove", second.name)
+        self.expect(extra, b"drill")
+        self.expect_undisturbed()
+
+    def test_a_member_without_a_copy_is_replaced(self):
+        first, _, absent = self.boot(Cluster(**SMALL), 2)
+        self.assertIn(f"--peer {absent.host}:{absent.peer_port}", self.change(first, "replace", absent.name))
+        successor = self.joiner(absent.name, first)
+        successor.peer_port = absent.peer_port
+        self.expect(successor.start(), b"drill")
+        self.expect_undisturbed()
 
 
 class SecondQuorum(Case):
@@ -137,11 +216,28 @@ class SecondQuorum(Case):
         wait_log(original, "another copy was started")
         wait_until("doctor reports it", lambda: f"CRITICAL {original.name}: refused" in self.cluster.kvctl("doctor").stdout, 30)
 
-    def test_a_split_by_a_copy_at_the_listed_address_is_reported(self):
+    def test_a_split_by_a_copy_at_the_listed_address_is_reported_and_recovered(self):
         first, second, third = self.stopped(*[harness.BIN] * 3)
         copy = self.copy(second)
         copy.peer_port = second.peer_port
         self.expect_reported(first, copy, second, third)
+        wait_until("it has lasted", lambda: f"{second.name} is missing for" in first.log() or not first.alive(), 30)
+        findings = self.cluster.kvctl("-o", "json", "doctor").stdout
+        self.assertIn("After a split", findings)
+        self.assertNotIn("link_down", findings)
+
+        for node in self.cluster.nodes:
+            node.kill()
+        for node, value in (copy, b"one side"), (second, b"other side"):
+            copy.kill()
+            subprocess.run([f"{harness.BIN}/kvnode", "recover", "--force", "--data", node.data], text=True, check=True,
+                           input=f"writes that {node.name} does not have are lost\n", capture_output=True, timeout=60)
+            self.expect(node.start(), value)
+        for node in first, third:
+            shutil.rmtree(node.data)
+            self.cluster.member("ADD", node.name, f"{node.host}:{node.peer_port}", "CONFIRM")
+            self.expect(node.start({"cluster": None, "join": f"{second.host}:{second.client_port}"}), b"other side")
+        self.cluster.wait_members(node1="voter", node2="voter", node3="voter")
 
     def test_a_refused_leader_steps_down(self):
         first, original, last = self.stopped(*[harness.BIN] * 3)
