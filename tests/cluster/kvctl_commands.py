@@ -5,11 +5,14 @@ data:, and only once: between two runs, the test writes those keys as a client."
 
 import dataclasses
 import json
+import os
+import re
 from collections.abc import Callable
 from typing import Any
 
 from harness import Node, free_port, wait_until
 from kvctl_world import PATIENCE, World
+from test_corrupt_collections import KEYS, plant
 from undoing import now
 
 READ_ONLY = {"status", "doctor", "top", "get", "type", "history", "ttl", "scan", "watch", "leader", "member list", "user list",
@@ -73,6 +76,17 @@ def flush(world):
 def rename(world):
     world.main.call("RENAME", "old:0", "data:renamed")
     world.main.values["data:renamed"] = world.main.values.pop("old:0")
+
+
+def corruption(world):
+    plant(world.cluster)
+
+
+def garbage(world):
+    """Too little for a compaction to start by itself."""
+    world.main.call("CONFIG", "SET", "retention", "1mb")
+    world.main.run(0, [("SET", f"data:big:{i % 60}", os.urandom(30_000)) for i in range(70)])
+    world.main.run(0, [("SET", f"data:more:{i}", os.urandom(30_000)) for i in range(60)])
 
 
 def joiner(world):
@@ -160,12 +174,24 @@ def has_data(world):
     return set(world.target.call("MGET", *keys)) == {b"good"}
 
 
+def is_repaired(world):
+    return world.main.call("LLEN", KEYS["list"]) == 2 and world.main.call("LRANGE", KEYS["list"], 0, -1) == [b"1001", b"1002"] and world.kvctl("check")
+
+
+def is_compacted(world):
+    return int(re.search(rb"compaction_bytes_freed:(\d+)", world.main.call("INFO"))[1]) >= 300_000
+
+
 def has_role(role):
     return lambda world: world.cluster.members().get("node2") == role
 
 
 def has_keys_in(*ids):
-    return lambda world: tuple(number for number, row in world.cluster.shards().items() if row["keys"]) == ids
+    """Only database 0 counts."""
+    def has_keys(world, number):
+        with world.cluster.route(number) as client:
+            return client.call("DBSIZE") > 0
+    return lambda world: tuple(number for number in world.cluster.shards() if has_keys(world, number)) == ids
 
 
 def has_shards(world):
@@ -222,8 +248,8 @@ CHANGING = [
     Row("autopilot pause", "KV.* PAUSE", is_done=prints("autopilot status", "pause, because")),
     Row("autopilot resume", "KV.* RESUME", (kvctl("autopilot pause"),), prints("autopilot status", "resume, because")),
 
-    Row("check --repair", "KV.CHECK", (call("RPUSH", "list", *range(500)),), replies(500, "LLEN", "list")),
-    Row("compact", "KV.COMPACT", (data, data), has_data),
+    Row("check --repair", "KV.CHECK", (corruption,), is_repaired),
+    Row("compact", "KV.COMPACT", (garbage,), is_compacted),
     Row("backup save {dir}/backup", "KV.BACKUP READ", is_done=kvctl("backup verify {dir}/backup")),
     Row("backup stream file://{dir}/archive", "KV.BACKUP READ", is_done=kvctl("backup verify file://{dir}/archive"), runs_until="the archive is current"),
     Row("backup restore {dir}/backup --data {dir}/restored --name restored", FILE_SIZE_LIMIT, (data, backup), has_file("restored/identity"),

@@ -1,28 +1,95 @@
 """kvctl_world.py - a cluster with a writing application, in which test_kvctl_commands.py runs one command."""
 
 import contextlib
+import dataclasses
+import functools
 import os
+import random
 import threading
+import time
 from pathlib import Path
 
 import harness
 from harness import Client, Lost, ReplyError, Unsent, spawn, wait_until
-from importing import Redis
+from importing import READS, Redis, run
 from sharding import ShardedCluster
 from tripwire import Tripwire
 
 PATIENCE = 60  # seconds
+DATABASES = 0, 5
+KINDS = "string", "list", "set", "hash", "zset", "stream"
+FIRST_NUMBER = 10**9
+HOUR = 3600  # Expiry times are whole hours, so that a clock correction does not change them.
 
 
 class LostWrites(AssertionError):
     pass
 
 
+@dataclasses.dataclass
+class Model:
+    """A key that holds ascending numbers. The methods that change it return the command that does the same."""
+    key: str
+    kind: str
+    numbers: tuple[int, ...] = ()
+    expiry_hour: int = 0
+
+    def add(self, number):
+        self.numbers += (number,)
+        name, *words = {"string": ("APPEND", f"{number} "), "list": ("RPUSH", number), "set": ("SADD", number), "hash": ("HSET", number, number),
+                        "zset": ("ZADD", number, number), "stream": ("XADD", number, "n", number)}[self.kind]
+        return name, self.key, *words
+
+    def remove_first(self):
+        if len(self.numbers) == 1 or self.kind == "string":
+            return self.delete()
+        first, self.numbers = self.numbers[0], self.numbers[1:]
+        name = {"list": "LPOP", "set": "SREM", "hash": "HDEL", "zset": "ZREM", "stream": "XDEL"}[self.kind]
+        return name, self.key, 1 if self.kind == "list" else first
+
+    def delete(self):
+        self.numbers, self.expiry_hour = (), 0
+        return "DEL", self.key
+
+    def expire(self, hours):
+        self.expiry_hour = int(time.time()) // HOUR + 1 + hours
+        return "EXPIREAT", self.key, self.expiry_hour * HOUR
+
+    def persist(self):
+        self.expiry_hour = 0
+        return "PERSIST", self.key
+
+    def reads(self):
+        return (READS[self.kind][0], self.key, *READS[self.kind][1:]), ("EXPIRETIME", self.key)
+
+    def matches(self, reply, expiry):
+        words = [b"%d" % number for number in self.numbers]
+        if self.kind == "string":
+            reply = (reply or b"").split()
+        elif self.kind == "set":
+            reply, words = sorted(reply), sorted(words)
+        elif self.kind == "stream":
+            words = [[word + b"-0", [b"n", word]] for word in words]
+        elif self.kind != "list":
+            reply, words = dict(zip(reply[::2], reply[1::2], strict=True)), {word: word for word in words}
+        return (reply, expiry != -2, round(expiry / HOUR)) == (words, bool(words), self.expiry_hour)
+
+
 class Ledger:
-    """The acknowledged writes to one server. The value of a deleted key is None."""
+    """The acknowledged writes to one server."""
 
     def __init__(self, port):
-        self.port, self.values = port, {}
+        self.port = port
+        self.values = {}  # Plain strings in database 0. The value of a deleted key is None.
+        self.models = {database: {} for database in DATABASES}
+
+    def model(self, database, key, kind):
+        return self.models[database].setdefault(key, Model(key, kind))
+
+    def run(self, database, commands):
+        with Client(self.port, PATIENCE * harness.SLOW) as client:
+            client.call("SELECT", database)
+            return run(client, commands)
 
     def call(self, *words):
         with Client(self.port, PATIENCE * harness.SLOW) as client:
@@ -40,18 +107,51 @@ class Ledger:
         expected = self.values.copy()
         found = wait_until("the keys are read", lambda: self.call("MGET", *expected), PATIENCE) if expected else []
         lost = [(key, value, now) for (key, value), now in zip(expected.items(), found, strict=True) if value != now]
+        for database, models in self.models.items():
+            reads = [command for model in models.values() for command in model.reads()]
+            replies = wait_until("the keys are read", functools.partial(self.run, database, reads), PATIENCE) if reads else []
+            lost += [((database, model.key), model, now) for model, *now in zip(models.values(), replies[::2], replies[1::2], strict=True)
+                     if not model.matches(*now)]
         if lost:
             raise LostWrites(f"{len(lost)} acknowledged writes are lost; (key, written, found): {lost[:5]}")
 
 
 class Application(threading.Thread):
-    """Creates, overwrites and deletes keys with the prefix app:."""
+    """Creates, changes and deletes keys with the prefix app:, of all KINDS, with and without TTLs, in all DATABASES."""
 
     def __init__(self, ledger):
         super().__init__(daemon=True)
         self.ledger, self.count = ledger, 0
         self.writing, self.stopping = threading.Lock(), threading.Event()
+        self.random = random.Random(random.random())
+        self.failure_count = 0
+        for database in DATABASES:
+            large, small = self.models(database, "large"), self.models(database, "small")
+            ledger.run(database, [*(model.add(FIRST_NUMBER - i) for model in large for i in range(140, 0, -1)),
+                                  *(command for model in small for command in (model.add(1), model.expire(1)))])
         self.start()
+
+    def models(self, database, group):
+        return [self.ledger.model(database, f"app:{kind}:{group}:{self.failure_count}", kind) for kind in KINDS]
+
+    def change(self, model, serial):
+        if not model.numbers or self.random.random() < 0.5:
+            return model.add(FIRST_NUMBER + serial)
+        changes = [model.remove_first, functools.partial(model.expire, 2 + serial), model.persist]
+        return self.random.choice(changes if len(model.numbers) > 100 else [*changes, model.delete])()
+
+    def write_models(self, serial):
+        database = DATABASES[serial % len(DATABASES)]
+        models = self.models(database, ("small", "large", serial // 30)[serial % 3])
+        try:
+            self.ledger.run(database, [self.change(model, serial) for model in models])
+        except (Lost, ReplyError, Unsent):
+            # Their state is unknown, so later writes go to other keys.
+            self.failure_count += 1
+            for model in models:
+                del self.ledger.models[database][model.key]
+            return False
+        return True
 
     def run(self):
         for serial in range(100_000):
@@ -64,7 +164,7 @@ class Application(threading.Thread):
                         self.ledger.delete(key)
                     else:
                         self.ledger.write({key: b"%d" % serial})
-                    self.count += 1
+                    self.count += self.write_models(serial)
                 except (Lost, ReplyError, Unsent):
                     self.ledger.values.pop(key, None)  # Either value is correct.
 

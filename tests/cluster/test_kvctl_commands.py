@@ -5,6 +5,7 @@ Each row of kvctl_commands.py runs beside a writing application: once, again, an
 run must do its job. A later one may refuse instead."""
 
 import contextlib
+import dataclasses
 import os
 import re
 import signal
@@ -15,7 +16,7 @@ import harness
 from harness import TOP, wait_until
 from importing import DONE, REFUSED
 from kvctl_commands import CHANGING, FILE_SIZE_LIMIT, READ_ONLY, Row
-from kvctl_world import PATIENCE, LostWrites, World
+from kvctl_world import DATABASES, KINDS, PATIENCE, LostWrites, World
 from test_upgrade_0_5 import RELEASE_0_5, build_release
 
 
@@ -87,11 +88,14 @@ def interrupt(world, row):
 
 
 def use_keys(world):
-    """A client takes over keys that the command has written, and adds one next to them."""
+    """A client takes over keys that the command has written, and adds some next to them."""
     written = sorted(key.decode() for key in world.target.call("KEYS", "data:*"))
     world.target.write(dict.fromkeys([*written[:1], "data:new"], b"by a client"))
     if written:
         world.target.delete(written[1])
+    for database in DATABASES:
+        models = [world.target.model(database, f"data:new:{kind}", kind) for kind in KINDS]
+        world.target.run(database, [*(model.add(1) for model in models), *(model.expire(1) for model in models[::2])])
 
 
 def settle(world):
@@ -128,6 +132,10 @@ class Commands(unittest.TestCase):
     def test_the_table_is_complete(self):
         self.assertCountEqual([*READ_ONLY, *set(map(command_of, CHANGING))], COMMANDS, "update tests/cluster/kvctl_commands.py")
 
+    def test_an_interrupted_undo_key_keeps_a_write_to_that_key(self):
+        row, = (row for row in CHANGING if name_of(row) == "undo key")
+        interrupted(dataclasses.replace(row, line="undo key data:0000 --yes"))
+
 
 def generate_tests():
     for row in CHANGING:
@@ -144,6 +152,22 @@ class Oracle(unittest.TestCase):
                                (refused, "undo since after a rename"), (refused, "import from an empty Redis")):
             with self.subTest(name), self.assertRaises(LostWrites), open(os.devnull, "w") as null, contextlib.redirect_stdout(null):
                 scenario(rows[name], RELEASE_0_5)
+
+    def test_it_finds_each_kind_of_lost_change(self):
+        with prepare(Row("", ""), None) as world:
+            world.application.stop()
+            for kind in KINDS:
+                model = world.main.model(DATABASES[-1], kind, kind)
+                for change, *arguments in (model.add, 1), (model.expire, 1), (model.persist,), (model.delete,), (model.add, 2), (model.add, 3), (model.remove_first,):
+                    command = change(*arguments)
+                    self.assertRaises(LostWrites, world.main.check)
+                    world.main.run(DATABASES[-1], [command])
+                    world.main.check()
+
+    def test_maintenance_has_no_effect_before_it_runs(self):
+        for row in (row for row in CHANGING if command_of(row) in ("check", "compact")):
+            with self.subTest(row.line), prepare(row, None) as world:
+                self.assertFalse(row.is_done(world))
 
     def test_it_finds_evicted_keys(self):
         with self.assertRaises(LostWrites), open(os.devnull, "w") as null, contextlib.redirect_stdout(null):
