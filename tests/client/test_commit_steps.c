@@ -12,9 +12,16 @@ static uint64_t last_indexes[SHARDS];
 static uint64_t indexes[TRANSACTIONS][STEPS];
 static char message[ERR_MESSAGE_SIZE];
 
+static bool adds_change;         /* A change of a key follows each effect. */
+static const char *prepared_key; /* The write set of each intent deletes it. */
+static uint64_t decided_ms;
+
 static void reset(void)
 {
     commit_steps_close(&steps);
+    adds_change = false;
+    prepared_key = "k";
+    decided_ms = 0;
     memset(&steps, 0, sizeof steps);
     memset(last_indexes, 0, sizeof last_indexes);
     for (uint32_t shard = 0; shard < SHARDS; shard++) steps.logs[shard].end_ms = UINT64_MAX;
@@ -24,8 +31,6 @@ static uint8_t shard_of(uint32_t transaction, uint32_t step)
 {
     return (uint8_t)((transaction + step + 1) % SHARDS);
 }
-
-static bool adds_change; /* A change of a key follows each effect. */
 
 static void log_effect(uint8_t shard, const struct effect *effect, bool has_outcome)
 {
@@ -48,15 +53,22 @@ static void log_step(uint32_t transaction, uint32_t step, uint16_t flushed)
     const bool is_decision = step == DECIDE || step == FORGET;
     struct buf key = {0};
     struct buf value = {0};
-    if (step < DECIDE) intent_encode(&(struct intent){.flushed_databases = flushed}, &value);
+    struct buf writes = {0};
+    effect_encode(&(struct effect){.kind = EFFECT_DELETE, .key = slice_text(prepared_key)},
+                  &writes);
+    if (step < DECIDE)
+        intent_encode(&(struct intent){.flushed_databases = flushed, .effects = buf_slice(&writes)},
+                      &value);
     if (step == DECIDE) buf_u64(&value, 7u & ~(1u << shard));
     const struct effect effect = {.kind = step <= DECIDE ? EFFECT_PUT : EFFECT_DELETE,
                                   .space = is_decision ? RESERVED_SPACE : space_of_elements(0),
                                   .key = is_decision ? intent_decision_key(&key, &id)
                                                      : intent_key(&key, ELEMENT_INTENT, &id),
+                                  .expiry_ms = step > DECIDE ? decided_ms : 0,
                                   .value = buf_slice(&value)};
     log_effect(shard, &effect, step >= DECIDE);
     indexes[transaction][step] = last_indexes[shard];
+    buf_close(&writes);
     buf_close(&key);
     buf_close(&value);
 }
@@ -190,6 +202,7 @@ TEST(commit_steps, a_missing_decision_is_an_abort_only_where_the_log_is_known)
 {
     reset();
     log_step(0, PREPARE_1, 0);
+    adds_change = true;
     log_step(0, RESOLVE_1, 0);
     log_step(0, PREPARE_2, 0);
     EXPECT_TEXT(align("020"), "020");
@@ -197,5 +210,21 @@ TEST(commit_steps, a_missing_decision_is_an_abort_only_where_the_log_is_known)
     EXPECT_TEXT(align("020"), "010");
     steps.logs[0].begin_ms = NOW_MS;
     EXPECT_TEXT(align("020"), "rejected");
+    reset();
+}
+
+TEST(commit_steps, a_resolution_without_changes_needs_no_decision)
+{
+    enum { ALONE, BEFORE_ANOTHER_WRITE, TIMED };
+    for (uint32_t kind = ALONE; kind <= TIMED; kind++) {
+        reset();
+        prepared_key = "other";
+        log_step(0, PREPARE_1, 0);
+        adds_change = kind != ALONE;
+        decided_ms = kind == TIMED ? NOW_MS : 0;
+        log_step(0, RESOLVE_1, 0);
+        steps.logs[0].end_ms = NOW_MS;
+        EXPECT_TEXT(align("020"), kind == TIMED ? "010" : "020");
+    }
     reset();
 }

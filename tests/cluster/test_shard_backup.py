@@ -222,6 +222,20 @@ class Archives(ShardTest):
             self.assert_same(keys_of(cluster), keys_of(new), ignored=b"chain:")
             self.assert_chain(new)
 
+    def test_a_time_near_the_end_has_all_earlier_writes(self):
+        """A transaction that changes nothing logs no decision, which looks as if its coordinator's log were cut off."""
+        cluster = self.start("ADD", "ADD", "SPLIT 0")
+        archiver = self.archive.stream(cluster).wait_for()
+        begin = int(write(cluster, ("TIME",))[0][0])
+        wait_until("the log's first second has passed", lambda: int(write(cluster, ("TIME",))[0][0]) > begin + 1, PATIENCE)
+        for command in *(("DEL", "absent", f"absent:{i}") for i in range(4)), *(("INCR", f"count:{i}") for i in range(6)):
+            write(cluster, command)
+        at = moment(cluster)
+        wait_until("the point is archived", lambda: self.archive.list()["cut_time"] > at, PATIENCE)
+        archiver.stop()
+        with restored(self.archive.url, "--at", at) as new:
+            self.assertEqual(keys_of(cluster), keys_of(new))
+
     def test_a_sharded_standby_follows_a_split_and_resumes(self):
         primary, standby = self.start(), self.start("ADD", "SPLIT 0", cluster_token="standby")
         ours, theirs = (self.enterContext(cluster.nodes[0].client(PATIENCE)) for cluster in (primary, standby))

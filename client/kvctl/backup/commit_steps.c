@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "node/pubsub/feeds/commit.h"
+#include "storage/base/hash.h"
 #include "storage/intent_parse.h"
 #include "storage/store_space.h"
 
@@ -14,9 +15,12 @@ enum phase { PREPARE, DECIDE, RESOLVE, FORGET, PHASE_COUNT };
 struct step {
     uint64_t index, wall_ms;
     uint64_t partners; /* A bit for each shard that logs the previous and the next phase. */
+    /* Of the first effect that it prepares, or of the effect that follows a resolution. 0: there is none. */
+    uint64_t first_hash;
     struct intent_id id;
     uint8_t phase, shard;
     bool is_flush;   /* It prepares one. */
+    bool is_commit;  /* It is a resolution that flushes, or has the time of a decision. */
     bool is_refused; /* It is a resolution, and the point lies between it and its first change. */
 };
 
@@ -28,6 +32,24 @@ struct transaction {
 };
 
 /* ---- reading --------------------------------------------------------------------------------- */
+
+uint64_t commit_steps_effect_hash(const struct effect *effect)
+{
+    struct prewrite prewrite;
+    if (prewrite_is_commit(effect) && prewrite_decode(effect->value, &prewrite))
+        return hash64(prewrite.id.bytes, ELEMENT_ID_SIZE);
+    return hash64_seeded(effect->key.data, effect->key.size,
+                         hash64(effect->value.data, effect->value.size) + effect->kind);
+}
+
+uint64_t commit_steps_first_hash(const struct intent *intent)
+{
+    struct effect first;
+    uint64_t size = 0;
+    if (intent->prewrite.size > 0) return hash64(intent->prewrite.id.bytes, ELEMENT_ID_SIZE);
+    if (effect_decode_trusted(intent->effects, &first, &size) != OK) return 0;
+    return commit_steps_effect_hash(&first);
+}
 
 static bool read_step(const struct effect *effect, struct step *step)
 {
@@ -68,8 +90,10 @@ static bool track_step(struct commit_steps_log *log, const struct effect *effect
     } else if (!read_step(effect, step)) {
         return false;
     }
-    step->is_flush = step->phase == PREPARE && intent_decode(effect->value, &intent) &&
-                     intent.flushed_databases != 0;
+    if (step->phase == PREPARE && intent_decode(effect->value, &intent)) {
+        step->is_flush = intent.flushed_databases != 0;
+        step->first_hash = commit_steps_first_hash(&intent);
+    }
     if (step->is_flush) {
         log->flushes[database] = step->id;
         log->flushing |= 1u << database;
@@ -110,6 +134,15 @@ static bool precedes_changes(struct effect_walk walk, uint64_t index, uint64_t r
     return false;
 }
 
+static void note_outcome(struct step *resolution, const struct effect *effect,
+                         struct effect_walk rest)
+{
+    struct effect next;
+    resolution->is_commit = effect->kind == EFFECT_FLUSH || effect->expiry_ms != 0;
+    if (resolution->is_commit || effect_walk_next(&rest, &next) != OK) return;
+    resolution->first_hash = commit_steps_effect_hash(&next);
+}
+
 bool commit_steps_add(struct commit_steps *steps, uint8_t shard, const struct record *record,
                       uint64_t wall_ms)
 {
@@ -128,6 +161,7 @@ bool commit_steps_add(struct commit_steps *steps, uint8_t shard, const struct re
             step.partners = UINT64_C(1) << intent_id_shard(&step.id) % SHARDS_MAX;
         step.is_refused = step.phase == RESOLVE && effect.kind == EFFECT_DELETE &&
                           precedes_changes(walk, record->index, log->revision);
+        if (step.phase == RESOLVE) note_outcome(&step, &effect, walk);
         buf_append(&steps->list, &step, sizeof step);
     }
     return steps->list.size <= LIST_SIZE_MAX;
@@ -171,11 +205,23 @@ static bool is_repeated(const struct transaction *transaction, const struct step
     return step->phase == DECIDE && step != transaction->begin && step[-1].phase == DECIDE;
 }
 
+/* A resolution without changes needs no decision. Release 0.3 logs no time, so only the write set shows a commit. */
+static bool may_change_keys(const struct transaction *transaction, const struct step *resolution)
+{
+    if (resolution->is_commit || resolution->first_hash == 0) return resolution->is_commit;
+    for (const struct step *step = transaction->begin; step->phase == PREPARE; step++) {
+        if (step->shard == resolution->shard)
+            return step->is_flush || step->first_hash == resolution->first_hash;
+    }
+    return true;
+}
+
 /* True if a step that precedes @step may lie beyond the end of its log. */
 static bool may_lack_cause(const struct commit_steps *steps, const struct transaction *transaction,
                            const struct step *step)
 {
-    if (step->phase == PREPARE) return false;
+    if (step->phase == PREPARE || (step->phase == RESOLVE && !may_change_keys(transaction, step)))
+        return false;
     const uint64_t partners = step->phase == FORGET ? transaction->shards[PREPARE] : step->partners;
     for (uint64_t left = partners & ~transaction->shards[step->phase - 1]; left != 0;
          left &= left - 1) {

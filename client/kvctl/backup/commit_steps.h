@@ -33,6 +33,9 @@ struct commit_steps {
     struct buf list;
 };
 
+/* Identifies the effect that follows the deletion of @intent if it commits. 0: it has no write set. */
+uint64_t commit_steps_first_hash(const struct intent *intent);
+uint64_t commit_steps_effect_hash(const struct effect *effect);
 /* True if @record may change what a reader sees of a distributed transaction. */
 bool commit_steps_has_outcome(const struct record *record);
 /* Notes the steps in the next @record of @shard. False if there are too many in total. */

@@ -2,10 +2,10 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/backup/commit_steps.h"
 #include "client/kvctl/backup/cutoff.h"
 #include "client/kvctl/undo/undo.h"
 #include "node/pubsub/feeds/commit.h"
-#include "storage/base/hash.h"
 #include "storage/format/stream_notes.h"
 #include "storage/intent_parse.h"
 #include "storage/store_space.h"
@@ -62,15 +62,6 @@ static void set_stream(struct txn_reader *reader, const uint8_t *id, struct slic
     undo_set_add(reader->streams, buf_slice(&reader->key), 0);
 }
 
-static uint64_t hash_of(const struct effect *effect)
-{
-    struct prewrite prewrite;
-    if (prewrite_is_commit(effect) && prewrite_decode(effect->value, &prewrite))
-        return hash64(prewrite.id.bytes, ELEMENT_ID_SIZE);
-    return hash64_seeded(effect->key.data, effect->key.size,
-                         hash64(effect->value.data, effect->value.size) + effect->kind);
-}
-
 static void save_intent(struct txn_reader *reader)
 {
     STATIC_CHECK(sizeof reader->prepared <= VALUE_INLINE_MAX, "a keydir holds the intent itself");
@@ -89,16 +80,10 @@ static struct txn_intent intent_of(const struct keydir_entry *entry)
 static void add_intent(struct txn_reader *reader, const struct intent_id *id, struct slice value)
 {
     struct intent intent;
-    struct effect first;
-    uint64_t size = 0;
     if (!intent_decode(value, &intent)) return;
     reader->prepared = (struct txn_intent){
         .id = *id, .wide = intent.wide_databases, .flushed = intent.flushed_databases};
-    if (intent.prewrite.size > 0) {
-        reader->prepared.first_hash = hash64(intent.prewrite.id.bytes, ELEMENT_ID_SIZE);
-    } else if (effect_decode_trusted(intent.effects, &first, &size) == OK) {
-        reader->prepared.first_hash = hash_of(&first);
-    }
+    reader->prepared.first_hash = commit_steps_first_hash(&intent);
     save_intent(reader);
 }
 
@@ -462,7 +447,7 @@ static bool is_continued(struct effect_walk walk, struct txn_part *part)
 static bool follows_resolution(const struct txn_intent *intent, const struct effect *effect)
 {
     if (effect->kind == EFFECT_FLUSH) return intent->flushed != 0;
-    return intent->first_hash != 0 && intent->first_hash == hash_of(effect);
+    return intent->first_hash != 0 && intent->first_hash == commit_steps_effect_hash(effect);
 }
 
 static void begin_part(struct txn_reader *reader, const struct effect *first, struct txn_part *part)
