@@ -125,6 +125,14 @@ class FromNodes(UndoTest):
             self.undo(self.cluster, "key", "order:1", *choice, *self.source)
             self.assertEqual(self.client.call("MGET", "order:1", "order:2", "order:3"), [b"good", b"paid", b"paid"])
 
+    def test_a_second_undo_key_can_be_reversed(self):
+        for value in "bad", "paid":
+            self.send(("SET", "order:1", value))
+            self.undo(self.cluster, "key", "order:1", *self.source)
+            self.assertEqual(self.client.call("GET", "order:1"), b"good")
+        self.undo(self.cluster, "commit", self.commit(self.cluster, "order:1"), *self.source)
+        self.assertEqual(self.client.call("GET", "order:1"), b"paid")
+
     def test_a_filter_never_destroys_the_only_copy(self):
         for name, commands in MOVES.items():
             with self.subTest(name):
