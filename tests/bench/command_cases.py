@@ -114,7 +114,7 @@ KEYS = Dataset("keys", 100, lambda n: [
     *each(read, "GET $m | MGET $m $m $m $m | EXISTS $m | TYPE $m | TOUCH $m | OBJECT ENCODING $m | RANDOMKEY | DBSIZE"),
     *each(read, "SCAN 0 COUNT 20 | KV.GET $m | KV.RANGE $m z LIMIT 3 | WATCH $m ; UNWATCH | MULTI ; GET $m ; DISCARD"),
     *each(read, f'EVAL "{SCRIPT}" 1 $m | EVAL_RO "{SCRIPT}" 1 $m | EVALSHA {SHA} 1 $m | EVALSHA_RO {SHA} 1 $m'),
-    read("KV.NEWER $m 1"), write("KV.RECEIPT PREPARE 1", is_single=True),
+    read("KV.NEWER $m 1"), read("KV.RECEIPTNOTE 1"), write("KV.RECEIPT PREPARE 1", is_single=True),
     *each(read, "FCALL get 1 $m | FCALL_RO get 1 $m"),
     *each(read_all, "KEYS *7 | KV.HISTORY $m COUNT 1"),
     *each(write, "SET $m $v | GETSET $m $v | MSET $m $v a $v | SETEX $m 9000 $v | PSETEX $m 9000000 $v"),

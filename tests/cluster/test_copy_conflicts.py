@@ -131,6 +131,23 @@ class Import(WithRedis):
         self.assertEqual([[b"newer", b"old"], 600], run(self.ours, [("MGET", "set", "untouched"), ("LLEN", "large")]))
 
 
+class MovedDatabase(WithRedis):
+    def test_a_repeated_import_copies_changes_and_keeps_writes(self):
+        run(self.theirs, DATA)
+        first, second = self.cluster.add_shard(), self.cluster.add_shard()
+        command = "import", self.url, "--no-follow"
+        for number, shard in enumerate((first, 0, first)):
+            self.cluster.run("MOVE", 0, shard)
+            self.theirs.call("SET", "untouched", number)
+            self.ctl(*command)
+            self.assert_same(self.theirs, self.ours)
+
+        expected = self.write(self.ours)
+        self.cluster.run("MOVE", 0, second)
+        self.ctl(*command, code=REFUSED)
+        self.assertEqual(expected, content(self.ours))
+
+
 class ShardedImport(Import):
     shards = 2
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Import and standby tell the expiry of keys and hash fields from the writes of clients."""
 
+import time
+
 import harness
 from harness import wait_until
 from importing import REFUSED
@@ -78,6 +80,45 @@ class Follower(WithStandby):
 
 class ShardedFollower(Follower):
     shards = 2
+
+
+class ChangedOffset(WithStandby):
+    def new_cluster(self, **options):
+        return super().new_cluster(ttl_downtime="pause", **options)
+
+    def await_extension(self, key):
+        """An outage of the primary extends its TTLs, and the follower then adjusts the standby's."""
+        before = self.theirs.call("PEXPIRETIME", key)
+        node = self.cluster.nodes[0]
+        node.kill()
+        time.sleep(3)
+        node.start()
+        node.wait_serving(60)
+        self.ours = self.enterContext(node.client(60))
+        self.ours.call("SET", "restarted", 1)
+        wait_until("the TTL is extended", lambda: self.theirs.call("PEXPIRETIME", key) != before, 60, 0.001)
+
+    def test_the_database_returns_to_a_shard_that_has_the_old_offset(self):
+        self.replace_archive(("SETEX", "session", 900, 1))
+        shard = self.standby.add_shard()
+        self.standby.run("MOVE", 0, shard)
+        self.follow().stop()
+        self.standby.run("MOVE", 0, 0)
+        follower = self.follow()
+        self.await_extension("session")
+        self.catch_up(follower, self.ours, self.theirs)
+        self.standby.run("MOVE", 0, shard)
+        follower.kill()
+        self.assertNotIn("can miss", self.follow().log())
+
+    def test_a_kill_during_the_adjustment_is_followed_by_a_gap(self):
+        self.replace_archive(*(("SETEX", f"key{number:04}", 900, 1) for number in range(8000)))
+        follower = self.follow()
+        self.await_extension("key0000")
+        follower.kill()
+        self.replace_archive(("SETEX", "key0000", 900, 2))
+        self.follow()
+        self.assertEqual(b"2", self.theirs.call("GET", "key0000"))
 
 
 if __name__ == "__main__":

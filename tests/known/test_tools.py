@@ -66,6 +66,16 @@ class MissedOnStandby(WithStandby):
         with expected_failure("restored"):
             self.assertFalse(happens(lambda: self.theirs.call("EXISTS", "session"), 30), "restored")
 
+    def test_a_gap_and_an_expired_field_hide_no_new_ttl(self):
+        self.replace_archive(("HSET", "hash", "field", 1), ("EXPIRE", "hash", 900), ("HSETEX", "hash", "EX", 15, "FIELDS", 1, "early", 1))
+        self.follow().kill()
+        wait_until("the field expires", lambda: self.theirs.call("HLEN", "hash") == 1, 30)
+        self.replace_archive(("SET", "missed", 1))
+        self.theirs.call("EXPIRE", "hash", 9000)
+        self.start()
+        with expected_failure("shortened"):
+            self.assertFalse(happens(lambda: self.theirs.call("TTL", "hash") <= 900, 30), "shortened")
+
     def test_an_expired_field_hides_no_write_to_another(self):
         self.ours.call("HSETEX", "hash", "EX", 900, "FIELDS", 1, "field", "old")
         follower = self.follow()

@@ -25,6 +25,8 @@ TEST(receipt, the_prepared_position_counts_once_it_is_committed)
     EXPECT_TEXT(fixture_say(&f, "KV.NEWER old 1"), NEWER(0, 7));
     EXPECT_TEXT(fixture_say(&f, "KV.NEWER new 1"), NEWER(1, 7));
     EXPECT_TEXT(fixture_say(&f, "KV.NEWER absent 1"), NEWER(0, 7));
+    EXPECT_TEXT(fixture_say(&f, "KV.RECEIPTNOTE 1"), ":7\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.RECEIPTNOTE 2"), ":-1\r\n");
     EXPECT_TEXT(fixture_say(&f, "KV.RECEIPT COMMIT 1"), "-ERR syntax error\r\n");
     EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":2\r\n");
     fixture_close(&f);

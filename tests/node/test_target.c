@@ -14,7 +14,7 @@
 #define SHARD_0_COMMANDS                                                                           \
     "failover ft._list ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create ft.cursor "       \
     "ft.dropindex function kv.backupdone kv.budget kv.check kv.finalize "                          \
-    "kv.databases kv.index kv.join kv.member kv.shard kv.transfer lolwut script"
+    "kv.databases kv.index kv.join kv.member kv.receiptnote kv.shard kv.transfer lolwut script"
 
 static const struct session session = {.database = 2};
 

@@ -163,6 +163,8 @@ void mirror_forget_key(struct mirror *mirror, uint32_t database, struct slice ke
 void mirror_refresh_fingerprints(struct mirror *mirror);
 /* Call after each commit, so that a standby's receipt follows its last key. A flush may have deleted receipts. */
 void mirror_renew_receipt(struct mirror *mirror, bool has_flushed);
+/* Call before writing keys under the same checkpoint again. The receipt would seem to cover them. */
+void mirror_outdate_receipt(struct mirror *mirror);
 
 /* ---- mirror_offsets.c: the clock offsets of relative TTLs ------------------------------------ */
 

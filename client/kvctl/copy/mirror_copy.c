@@ -293,6 +293,7 @@ void mirror_update_expiries(struct mirror *mirror)
 {
     mirror_adopt_offsets(mirror);
     mirror_retract_offsets(mirror);
+    mirror_outdate_receipt(mirror);
     mirror->walks_relative = true;
     copy_update(&mirror->copy);
     mirror->walks_relative = false;

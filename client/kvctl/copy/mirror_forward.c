@@ -157,6 +157,7 @@ void mirror_forward(struct mirror *mirror)
     }
     mirror_commit(mirror);
     if (target_now_ms(&mirror->target) + CLOCK_ERROR_MS >= deadline_ms) {
+        mirror_outdate_receipt(mirror);
         for (uint32_t i = 0; i < count; i++)
             (void)forward_keys(mirror, shards[i], true); /* This pass patches nothing. */
         mirror_commit(mirror);

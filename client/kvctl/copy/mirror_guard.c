@@ -167,6 +167,11 @@ void mirror_renew_receipt(struct mirror *mirror, bool has_flushed)
     guard_log_end_bridge(guard);
 }
 
+void mirror_outdate_receipt(struct mirror *mirror)
+{
+    if (mirror->is_standby) receipt_commit(&mirror->guard.receipt, mirror->import->prunes);
+}
+
 /* ---- a restarted follower -------------------------------------------------------------------- */
 
 static struct metadata metadata_of(struct mirror *mirror, uint32_t database,

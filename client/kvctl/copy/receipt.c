@@ -21,6 +21,18 @@ static const struct kv_reply *query_source(struct target *target, const struct s
     return result == KV_OK ? reply : NULL;
 }
 
+/* Returns -1 if shard 0 has none. */
+static int64_t read_root_note(const struct receipt *receipt)
+{
+    const struct slice args[] = {slice_text("KV.RECEIPTNOTE"), TARGET_NUMBER(receipt->id)};
+    if (receipt->target->is_cluster) {
+        const struct resp_node *reply = query(receipt->target, args, 2);
+        return reply->kind == RESP_INT ? reply->integer : -1;
+    }
+    const struct kv_reply *reply = query_source(receipt->target, args, 2);
+    return reply != NULL ? reply->integer : -1;
+}
+
 static void load(struct receipt *receipt)
 {
     struct target *target = receipt->target;
@@ -36,6 +48,10 @@ static void load(struct receipt *receipt)
         receipt->is_supported = reply != NULL && reply->count > 1;
         if (receipt->is_supported) note = reply->items[1].integer;
     }
+
+    /* After a migration, the marker's shard has an old note or none. It counts only if shard 0 has dropped its copy. */
+    const int64_t root_note = receipt->is_supported ? read_root_note(receipt) : -1;
+    if (root_note >= 0) note = root_note;
     receipt->exists = note >= 0;
     if (receipt->exists) receipt->note = (uint64_t)note;
 }

@@ -1,8 +1,9 @@
-/* cmd_receipt.c - KV.RECEIPT and KV.NEWER, with which kvctl finds the keys that were written since an earlier run of
- * one of its commands (client/kvctl/copy/receipt.h).
+/* cmd_receipt.c - KV.RECEIPT, KV.RECEIPTNOTE and KV.NEWER, with which kvctl finds the keys that were written since an
+ * earlier run of one of its commands (client/kvctl/copy/receipt.h).
  *
- * Each shard has its own receipts, because revisions of different shards are unrelated. They are one reserved key,
- * which older releases store without reading it. It lists them from the least recently written on:
+ * Each shard has its own receipts, because revisions of different shards are unrelated. They do not migrate with slots,
+ * so shard 0 has all of them too. They are one reserved key, which older releases store without reading it. It lists
+ * them from the least recently written on:
  *
  *   u64 id, u64 committed log index or 0, u64 prepared log index, u64 note */
 #include "node/engine/eval_reserved.h"
@@ -87,6 +88,20 @@ void cmd_kv_receipt(struct eval *eval)
     eval_ok(eval);
 }
 
+static int64_t note_of(struct receipt receipt)
+{
+    return receipt.committed_index != 0 ? (int64_t)receipt.note : -1;
+}
+
+void cmd_kv_receiptnote(struct eval *eval)
+{
+    struct item item;
+    struct slice list;
+    uint64_t id = 0;
+    if (eval_uint(eval, 1, &id) && read_list(eval, &item, &list))
+        resp_put_int(eval->out, note_of(find(list, id)));
+}
+
 /* Whether an absent @key may have existed at @revision or since. */
 static bool may_have_lost(struct eval *eval, struct slice key, uint64_t revision)
 {
@@ -156,7 +171,7 @@ void cmd_kv_newer(struct eval *eval)
                              !(compares_fields && has_only_lost_fields(eval, &item, revision));
     resp_put_array(eval->out, 3);
     resp_put_int(eval->out, was_written);
-    resp_put_int(eval->out, receipt.committed_index != 0 ? (int64_t)receipt.note : -1);
+    resp_put_int(eval->out, note_of(receipt));
     resp_put_int(eval->out, !item.exists && (receipt.committed_index == 0 ||
                                              may_have_lost(eval, eval->args[1], revision)));
 }

@@ -158,7 +158,7 @@ enum merge_kind {
     /* Without. */
     MERGE_WAIT, /* The minimum. */
     MERGE_WAITAOF,
-    MERGE_ALL_OK, /* For an idempotent write: OK if all shards of the database say so. */
+    MERGE_ALL_OK, /* For an idempotent write: OK if shard 0 and those of the database say so. */
     MERGE_KILL,   /* OK if any shard says so. */
     MERGE_SYNC,   /* Always OK. */
 };

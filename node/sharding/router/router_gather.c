@@ -42,6 +42,7 @@ uint64_t router_gather_shards(const struct router *router, const struct session 
     uint64_t shards = router->shards_of[session->database];
     if (kind == MERGE_KILL) return router->shards;
     if (kind == MERGE_SYNC) return router->shards & ~ROUTER_BIT(0);
+    if (kind == MERGE_ALL_OK) shards |= ROUTER_BIT(0);
     if (!merge_has_coverage(kind) && client != NULL) shards |= client->written & router->shards;
     if (!is_on_share(session, kind)) return shards;
     if (slot_share_must_wait(router->core) || slot_share_is_stale(router->core, session)) return 0;
