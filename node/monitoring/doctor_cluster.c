@@ -138,6 +138,15 @@ static const char *witness_of(const struct core *core, uint32_t slot)
     return NULL;
 }
 
+/* True if this node has rejected the last handshake of the peer at @slot. */
+static bool is_rejected(const struct core *core, uint32_t slot)
+{
+    char ours[2 * NAME_SIZE_MAX + 16];
+    (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity->name,
+                   core->peers->list[slot].identity.name);
+    return strstr(core->outage->members[slot].why, ours) != NULL;
+}
+
 static void report_unreachable(struct core *core, uint32_t slot, uint32_t spare)
 {
     const struct peer *peer = &core->peers->list[slot];
@@ -151,6 +160,7 @@ static void report_unreachable(struct core *core, uint32_t slot, uint32_t spare)
                                                                            : 0;
     char advice[FINDING_TEXT_SIZE];
     if (witness != NULL) {
+        if (is_rejected(core, slot)) return; /* The network works. */
         (void)snprintf(advice, sizeof advice,
                        "Check the network and firewalls between the two members. Each must be able "
                        "to reach the other's peer address (%.200s, %.200s).",
@@ -196,12 +206,10 @@ static void report_rejected(struct core *core, uint32_t slot)
     const char *name = core->peers->list[slot].identity.name;
     const char *why = core->outage->members[slot].why;
     const char *reason = strstr(why, "): ");
-    char ours[2 * NAME_SIZE_MAX + 16];
     char advice[FINDING_TEXT_SIZE];
     if (reason == NULL || core->peers->list[slot].is_connected || !leader_in_reach(core)) return;
-    (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity->name, name);
     (void)finding_refusal_advice(name, reason, advice);
-    if (strstr(why, ours) != NULL) {
+    if (is_rejected(core, slot)) {
         doctor_observe(core, DOCTOR_REFUSED, FINDING_CRITICAL, name, 0, advice,
                        "The member is refused by %s: %s.", core->identity->name, reason + 3);
     } else if (strstr(reason, "cluster-token") != NULL) {
