@@ -338,7 +338,7 @@ void handshake_note_change(struct peers *peers, struct slice bytes)
     struct wire_frame frame;
     struct introduction from;
     uint64_t size = 0;
-    if (!peers->has_leader && wire_decode(bytes, &frame, &size) == OK && decode(&frame, &from))
+    if (!peers->expects_leader && wire_decode(bytes, &frame, &size) == OK && decode(&frame, &from))
         note_change(peers, &frame, &from);
 }
 
@@ -382,7 +382,7 @@ enum err handshake_read(struct peers *peers, const struct wire_frame *frame, con
     }
     const char *why = objection(peers, frame, from.token_hash, peer);
     /* Copies of the members may have formed a cluster with the same id, and changed its membership. */
-    if (why != NULL && !peers->has_leader) note_change(peers, frame, &from);
+    if (why != NULL && !peers->expects_leader) note_change(peers, frame, &from);
     if (why == NULL) {
         why = outdated(frame, &from, peer);
         if (why != NULL) *kind = HANDSHAKE_OUTDATED;

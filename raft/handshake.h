@@ -64,7 +64,7 @@ bool handshake_certifies(const struct peers *peers, const struct peer *peer, con
  * member. Otherwise returns NULL. Changes nothing. */
 struct peer *handshake_inspect(struct peers *peers, struct slice bytes, const char *certified,
                                struct handshake_hello *hello);
-/* Without a leader, accepts a newer membership change from a HELLO that has passed handshake_inspect(). */
+/* Unless a leader is expected, accepts a newer membership change from a HELLO that has passed handshake_inspect(). */
 void handshake_note_change(struct peers *peers, struct slice bytes);
 /* Checks a HELLO or WELCOME and takes over what it says about its sender.
  *   ERR_CORRUPT  the body is malformed

@@ -153,8 +153,8 @@ struct peers {
     struct peer_change self_change;
     /* A newer membership change that another node reported. It stays here until follow_turn() consumes it. */
     struct peer_change heard;
-    bool
-        has_leader; /* The log then brings membership changes, so those of non-members are ignored. */
+    /* There is a leader, or may soon be. The log then brings membership changes, so non-members' are ignored. */
+    bool expects_leader;
     bool self_removed; /* A member reported that this node was removed. */
     /* Much else is kept by place, so a node never changes its own; the place of one that went is empty, and then that
      * of another one. */

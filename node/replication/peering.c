@@ -18,6 +18,8 @@
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 
+#define RECONNECT_MS 3000u /* Ample time for the members to dial a node that has restarted. */
+
 /* A full disk must not prevent startup: the log reserves space for this write. */
 enum err peering_save(struct core *core)
 {
@@ -139,11 +141,19 @@ void peering_announce_start(struct core *core)
     memcpy(peers->self_past, identity->past, sizeof peers->self_past);
 }
 
+void peering_watch_leader(struct core *core)
+{
+    uint64_t *until_ms = &core->peering->leader_due_ms;
+    if (*until_ms == 0 || (core->shard->replica != NULL && leader_in_reach(core)))
+        *until_ms = core->now_ms + RECONNECT_MS + 4 * core->config->election_timeout_ms;
+    core->peers->expects_leader = core->now_ms < *until_ms;
+}
+
 void peering_prepare_handshake(struct core *core)
 {
     struct store *store = core->shard->store;
     struct peer_promise *promise = &core->peers->self_promise;
-    core->peers->has_leader = core->shard->replica != NULL && leader_in_reach(core);
+    peering_watch_leader(core);
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
     const uint8_t level = cluster_version_logged(core->shard);

@@ -52,6 +52,8 @@ struct peering {
     uint64_t announce_ms;  /* The earliest time of the next ping_announce_move(). */
     uint64_t undecided_ms; /* Since when any claim has been undecided; 0: none is. */
     uint64_t held_ms;      /* Since when the peers have held this node; 0: they do not. */
+    uint64_t
+        leader_due_ms; /* Until then, a restart or an election explains the lack of a leader. */
 };
 
 /* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
@@ -68,6 +70,8 @@ void peering_redial(struct core *core, uint64_t node_id);
 void peering_reconnect(struct core *core);
 /* Makes subsequent frames identify the current start of this node. */
 void peering_announce_start(struct core *core);
+/* Call periodically. Updates expects_leader in struct peers. */
+void peering_watch_leader(struct core *core);
 /* Call before each handshake. Updates this node's promises and the cluster version that the peer must support. */
 void peering_prepare_handshake(struct core *core);
 

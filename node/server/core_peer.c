@@ -518,6 +518,7 @@ static void part_with(struct core *core, struct core_link *link)
 void core_tick_links(struct core *core)
 {
     pubsub_tick(core);
+    peering_watch_leader(core);
     resume_held_links(core);
     claim_tick(core);
     rejoin_tick(core);

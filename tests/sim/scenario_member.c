@@ -102,8 +102,31 @@ TEST(member, who_slept_while_all_others_were_replaced_finds_the_new_ones)
     }
     scenario_set(sim, NOBODY, "k", 7);
     start(sim, 3);
+    /* They might be copies, so it first waits for the members that it knows. */
+    sim_run_for(sim, 2500);
+    EXPECT_TRUE(peers_find(sim->nodes[3].core->peers, sim->nodes[4].core->identity->node_id) ==
+                NULL);
     settle(sim);
     EXPECT_EQ(scenario_get(sim, NOBODY, "k"), 7);
+    scenario_end(sim);
+}
+
+TEST(member, non_members_are_believed_only_after_a_lasting_outage)
+{
+    struct sim *sim = begin(3, 1);
+    const uint32_t follower = (sim_leader(sim) + 1) % 3;
+    const struct core *core = sim->nodes[follower].core;
+    sim_run_for(sim, 20000);
+    part(sim, 1u << follower);
+    sim_run_for(sim, 2500);
+    EXPECT_EQ(replica_leader(core->shard->replica), 0);
+    EXPECT_TRUE(core->peers->expects_leader);
+    sim_run_for(sim, 10000);
+    EXPECT_FALSE(core->peers->expects_leader);
+
+    sim_net_heal(sim);
+    sim_run_for(sim, 10000);
+    EXPECT_TRUE(core->peers->expects_leader);
     scenario_end(sim);
 }
 
