@@ -141,6 +141,7 @@ class Drills(Case):
         for copy in copies[:count]:
             copy.start({"cluster": listing(copies)})
         write(copies[0], "drill")
+        wait_log(cluster.nodes[-1], "nothing is served")
         return copies
 
     def joiner(self, name, copy):
@@ -171,6 +172,67 @@ class Drills(Case):
         successor.peer_port = absent.peer_port
         self.expect(successor.start(), b"drill")
         self.expect_undisturbed()
+
+    def test_a_node_joins_that_the_snapshots_expect(self):
+        cluster, port = Cluster(start=False, **SMALL).start(), harness.free_port()
+        cluster.member("ADD", "extra", f"127.0.0.1:{port}", "LEARNER")
+        extra = self.joiner("extra", self.boot(cluster, 3)[0])
+        extra.peer_port = port
+        self.expect(extra.start(), b"drill")
+        self.expect_undisturbed()
+
+    def test_an_original_that_the_drill_dials_survives_a_restart(self):
+        leader, second, last = self.start(Cluster(**SMALL))
+        copies = [self.copy(leader), self.copy(second)]
+        last.kill()  # It would tell the copies to stop voting.
+        for copy in copies:
+            copy.start({"cluster": listing([*copies, last])})
+        extra = self.joiner("extra", copies[0]).start()
+        self.change(copies[0], "add", extra.name, f"{extra.host}:{extra.peer_port}", "--learner", "--wait")
+
+        for node in leader, second:
+            node.pause()
+        wait_log(last.start(), "refuses extra")
+        for node in leader, second:
+            node.resume()
+        write(last, "new")
+        self.assertNotIn("membership has changed", last.log())
+
+
+class Options(Case):
+    """A node joins while the option `cluster` differs from the member list."""
+
+    def addresses(self):
+        rows = wait_until("a list", lambda: self.cluster.leader().call("KV.MEMBER", "LIST"), 30)
+        return {row[0].decode(): row[2].decode() for row in rows if row[0] != b"extra"}
+
+    def join(self):
+        write(self.cluster.leader(), "new")
+        leader, extra = self.cluster.leader(), self.cluster.joiner("extra")
+        leader.call("KV.MEMBER", "ADD", extra.name, f"{extra.host}:{extra.peer_port}", "LEARNER")
+        self.expect(extra.start(), b"new")
+
+    def test_an_outdated_entry_of_a_stopped_member_is_not_listed(self):
+        *others, last = self.start(Cluster(**SMALL))
+        outdated = listing([last])
+        self.set_address(self.move(last), others[0])
+        for node in self.cluster.nodes:
+            node.kill()
+        for node in others:
+            node.peer_port = harness.free_port()
+        for node in others:
+            node.start({"cluster": f"{listing(others)},{outdated}"})
+        self.join()
+        self.assertEqual({node.name: f"{node.host}:{node.peer_port}" for node in (*others, last)}, self.addresses())
+
+    def test_a_nodes_own_name_for_itself_is_not_listed(self):
+        nodes = self.start(Cluster(**SMALL))
+        before = self.addresses()
+        for node in nodes:
+            node.kill()
+            node.start({"cluster": listing(nodes).replace(f"{node.name}={node.host}", f"{node.name}=localhost")})
+        self.join()
+        self.assertEqual(before, self.addresses())
 
 
 class SecondQuorum(Case):

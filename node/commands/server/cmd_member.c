@@ -368,38 +368,6 @@ static bool is_address_used(struct request *request, const struct config_member 
     return true;
 }
 
-/* A new node dials the addresses in the log. If this cluster was booted from copies, the originals are there, and would
- * adopt its membership. So the addresses of the option `cluster` are logged first.
- * Returns false after an error reply. */
-static bool log_addresses(struct request *request)
-{
-    struct core *core = request->core;
-    const struct guard_configuration *members = &request->view.members;
-    for (uint32_t i = 0; i < members->count && !request->is_dry_run; i++) {
-        struct guard_configuration next = *members;
-        struct guard_member *member = &next.members[i];
-        member->address = addresses_unlogged(core, member->id);
-        if (member->address == NULL || strcmp(member->address, members->members[i].address) == 0)
-            continue;
-
-        struct buf text = {0};
-        const enum member_check_answer answer = member_check_decide(&request->view.member_check,
-                                                                    members, &next, &text);
-        buf_close(&text);
-        /* Swapped addresses cannot be logged, and only a replacement may be able to end a quarantine. */
-        if (is_permanent(answer)) continue;
-        if (answer == MEMBER_CHECK_QUARANTINED && request->next.count < members->count) continue;
-
-        if (core->member_reconcile->mover == 0)
-            member_reconcile_move(core, member->id, member->address);
-        return eval_errorf(request->eval,
-                           "REFUSED busy the member list is first being updated from the option "
-                           "cluster: try again, or run `kvctl member address %s %s`",
-                           name_of(request, member->id), member->address);
-    }
-    return true;
-}
-
 static void expect_node(struct request *request, const struct conf_change *row)
 {
     if (request->text.size > 0) buf_text(&request->text, ". ");
@@ -440,7 +408,7 @@ static void add(struct request *request)
         (void)reject(request, member_check_code(answer));
         return;
     }
-    if (is_address_used(request, &member) || !admit(request) || !log_addresses(request)) return;
+    if (is_address_used(request, &member) || !admit(request)) return;
     /* A transient obstacle is not reported. */
     if (answer != MEMBER_CHECK_OK) request->text.size = 0;
     /* The address and the name's spelling are part of the intent's key, so a change needs a new key. */
@@ -616,10 +584,10 @@ static void replace(struct request *request)
             return;
         gone = *other; /* The node was removed already, or is still expected. */
     }
-    if (!admit(request) || !has_room(request) || !log_addresses(request)) return;
+    if (!admit(request) || !has_room(request)) return;
     if (address.size == 0) {
         const struct guard_member *old = member_reconcile_member(&request->view.members, gone.id);
-        address = slice_text(old != NULL ? old->address : gone.address);
+        address = slice_text(old != NULL ? addresses_current(request->core, old) : gone.address);
     }
     if (!read_member(request->eval, slice_text(gone.name), address, &member)) return;
     if (is_address_used(request, &member)) return;
@@ -865,6 +833,26 @@ static void reply_wait(struct request *request, struct slice name, struct slice 
     }
 }
 
+/* A new node dials the addresses in the log. If the cluster has moved, nothing is there, or the originals of which it
+ * is a copy. Logs the next current address, and returns true when none is left. Whatever delays that would also delay
+ * the step that adds the node. */
+static bool log_addresses(struct request *request)
+{
+    struct core *core = request->core;
+    const struct guard_configuration *members = &request->view.members;
+    if (!addresses_have_moved(core)) return true;
+
+    for (uint32_t i = 0; i < members->count; i++) {
+        const char *address = addresses_current(core, &members->members[i]);
+        /* It is logged already, or two members have swapped addresses. */
+        if (find_address(request, slice_text(address)) != NULL) continue;
+        if (core->member_reconcile->mover == 0)
+            member_reconcile_move(core, members->members[i].id, address);
+        return false;
+    }
+    return !request->view.member_check.is_changing; /* The node gets the committed members. */
+}
+
 static void join(struct request *request)
 {
     struct eval *eval = request->eval;
@@ -905,6 +893,9 @@ static void join(struct request *request)
         /* A claim is valid only if it can be written to the log. */
         (void)eval_error(
             eval, "WAIT a member has not yet reported whether it supports membership changes");
+    } else if (row->state == CONF_CHANGE_EXPECTED && !log_addresses(request)) {
+        (void)eval_error(eval, "WAIT the members have moved, and their new addresses are being "
+                               "listed: `kvctl member list` shows the progress");
     } else {
         struct conf_change claimed = *row;
         claimed.state = CONF_CHANGE_MEMBER;

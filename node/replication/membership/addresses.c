@@ -28,13 +28,18 @@ static const char *logged_address(const struct core *core, uint64_t node_id)
     return member != NULL ? member->address : "";
 }
 
-static bool is_initial(const struct identity *identity, const struct identity_member *member)
+static bool is_initial(const struct identity *identity, uint64_t node_id, const char *address)
 {
     for (uint32_t i = 0; i < identity->member_count; i++) {
-        if (identity->members[i].id == member->id)
-            return strcmp(identity->members[i].address, member->address) == 0;
+        if (identity->members[i].id == node_id)
+            return strcmp(identity->members[i].address, address) == 0;
     }
     return false;
+}
+
+static bool is_at_listed(const struct peer *peer)
+{
+    return peer->is_connected && peer->dialed == hash_of(peer->listed_address);
 }
 
 /* True if the option has another address for this node than the log, and the listener may be there. */
@@ -70,7 +75,8 @@ const char *addresses_choose(struct core *core, const struct identity_member *me
     if (given == NULL || strcmp(given, member->address) == 0) return member->address;
 
     const uint64_t logged = hash_of(member->address);
-    const bool is_first = core->shard->id == 0 && is_initial(core->identity, member);
+    const bool is_first = core->shard->id == 0 &&
+                          is_initial(core->identity, member->id, member->address);
     if (!core->started && *overridden != logged &&
         (is_first || core->shard->id != 0 || has_moved(core))) {
         *overridden = logged;
@@ -79,16 +85,30 @@ const char *addresses_choose(struct core *core, const struct identity_member *me
     return is_first || *overridden == logged ? given : member->address;
 }
 
-const char *addresses_unlogged(const struct core *core, uint64_t node_id)
+bool addresses_have_moved(const struct core *core)
 {
-    const struct peer *peer = peers_find(core->peers, node_id);
+    const struct peers *peers = core->peers;
+    if (core->shard->id != 0 || core->peering->overridden == 0) return false;
+
+    uint32_t count = 1;
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
+        count += peer->votes != 0 && peer->overridden != 0 && is_at_listed(peer);
+    return 2 * count > peers_voters(peers);
+}
+
+const char *addresses_current(const struct core *core, const struct guard_member *member)
+{
+    const struct peer *peer = peers_find(core->peers, member->id);
     const uint64_t overridden = peer != NULL ? peer->overridden : core->peering->overridden;
-    if (overridden != hash_of(logged_address(core, node_id))) return NULL;
-    /* The member evidently is not where the option puts it. */
-    if (peer != NULL && peer->is_connected && peer->dialed != hash_of(peer->listed_address))
-        return NULL;
-    if (peer == NULL && !may_have_moved(core)) return NULL;
-    return listed_find(core->config, peers_name(core->peers, node_id));
+    if (!addresses_have_moved(core) || overridden != hash_of(member->address))
+        return member->address;
+    if (peer == NULL) return may_have_moved(core) ? core->peering->listed_address : member->address;
+
+    /* Only an answer proves that the option is newer than an address that an operator has set. */
+    const bool is_current = peer->is_connected
+                                ? is_at_listed(peer)
+                                : is_initial(core->identity, member->id, member->address);
+    return is_current ? peer->listed_address : member->address;
 }
 
 const char *addresses_alternative(const struct core *core, const struct peer *peer)
@@ -131,8 +151,7 @@ bool addresses_welcomed(struct core *core, struct peer *peer)
 
 void addresses_correct(struct peer *peer)
 {
-    const bool is_at_listed = peer->is_connected && peer->dialed == hash_of(peer->listed_address);
-    if (is_at_listed && hash_of(peer->identity.peer_address) == peer->overridden)
+    if (is_at_listed(peer) && hash_of(peer->identity.peer_address) == peer->overridden)
         memcpy(peer->identity.peer_address, peer->listed_address, sizeof peer->listed_address);
 }
 

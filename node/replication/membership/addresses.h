@@ -18,14 +18,18 @@
 #include "storage/base/bytes.h"
 
 struct core;
+struct guard_member;
 struct identity_member;
 struct peer;
 
 /* Returns the listed address of @member, which has the logged one. @overridden is the member's field of that name. */
 const char *addresses_choose(struct core *core, const struct identity_member *member,
                              uint64_t *overridden);
-/* Returns the option's address for a member if it applies instead of the logged one. Otherwise NULL. */
-const char *addresses_unlogged(const struct core *core, uint64_t node_id);
+/* True if, since this node started, the option has moved it and enough reachable voters for a quorum. Fewer differences
+ * may be only this node's view, such as a relay or an outdated entry. */
+bool addresses_have_moved(const struct core *core);
+/* Returns the address that the log should have for @member: the logged one, unless addresses_have_moved(). */
+const char *addresses_current(const struct core *core, const struct guard_member *member);
 /* Returns the address to dial in turn with the listed one, or NULL. */
 const char *addresses_alternative(const struct core *core, const struct peer *peer);
 /* The host calls this before core_peer_up(), with the address that it has reached. */
