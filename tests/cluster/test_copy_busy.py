@@ -216,6 +216,15 @@ class ShardedStandby(KilledStandby):
         kill()
         self.assert_fenced(self.write(self.theirs, [("SET", "session", "newer", "KEEPTTL")]))
 
+    def test_the_last_write_before_such_a_kill_is_a_field_with_a_ttl(self):
+        self.ours.call("HSET", "hash", "lasting", 1)
+        self.kill_after((b"volatile", b"EXEC"), ("HSETEX", "hash", "EX", 900, "FIELDS", 1, "volatile", 1))
+        self.replace_archive(("SET", "missed", 1))
+        self.follow().stop()
+
+        self.replace_archive(("SET", "missed", 2))
+        self.assert_fenced(self.write(self.theirs, [("HINCRBY", "hash", "volatile", 1)]))
+
 
 class StandbyOfRelease05(KilledStandby):
     def new_standby(self):

@@ -252,7 +252,7 @@ static void adopt_key(void *context, const struct verifier_key *key)
 }
 
 static void survey_group(struct guard *guard, struct group *group, struct verifier *verifier,
-                         bool trusts_lasting)
+                         bool trusts_lasting, struct buf *newer)
 {
     for (uint32_t i = 0; i < group->count; i++)
         verifier_add(verifier,
@@ -265,16 +265,17 @@ static void survey_group(struct guard *guard, struct group *group, struct verifi
         const struct fingerprint_id id = fingerprint_id_of(group->database, group->keys[i]);
         if (group->is_newer[i] &&
             (!trusts_lasting || fingerprint_get(&guard->prints, id).due_s != UINT32_MAX))
-            guard_remember(guard, id, (struct fingerprint){0});
+            buf_append(newer, &id, sizeof id);
     }
     *group = (struct group){0};
     target_refresh_status(guard->target);
 }
 
-void guard_survey(struct guard *guard, bool trusts_lasting)
+struct target_digest guard_survey(struct guard *guard, bool trusts_lasting)
 {
     struct verifier verifier = {.target = guard->target, .visit = adopt_key, .context = guard};
     struct group group = {0};
+    struct buf newer = {0};
     uint64_t size = 0;
     for (struct target_scan scan = {.target = guard->target}; target_scan_next(&scan);) {
         group.database = scan.database;
@@ -284,10 +285,17 @@ void guard_survey(struct guard *guard, bool trusts_lasting)
         if (group.count < VERIFIER_GROUP_COUNT && size < TARGET_PIECE_SIZE &&
             scan.keys.at != scan.keys.end)
             continue;
-        survey_group(guard, &group, &verifier, trusts_lasting);
+        survey_group(guard, &group, &verifier, trusts_lasting, &newer);
         size = 0;
     }
+
+    const struct target_digest found = guard_digest(guard, false);
+    const struct fingerprint_id *ids = (void *)newer.data;
+    for (uint64_t i = 0; i < newer.size / sizeof *ids; i++)
+        guard_remember(guard, ids[i], (struct fingerprint){0});
+    buf_close(&newer);
     guard->age = GUARD_ALL_NEWER;
+    return found;
 }
 
 static void audit_key(void *context, const struct verifier_key *key)

@@ -172,8 +172,8 @@ bool guard_keeps(const struct guard *guard, uint64_t space, struct slice name);
 void guard_judge(struct guard *guard, struct guard_write *writes, uint32_t count, bool was_sent);
 bool guard_may_have_evicted(struct guard *guard, uint64_t database);
 /* Adopts the selected keys that are not newer. From then on, all others count as newer. With @trusts_lasting, only
- * keys with a TTL can be newer. */
-void guard_survey(struct guard *guard, bool trusts_lasting);
+ * keys with a TTL can be newer. Returns the digest of all keys, including the newer ones. */
+struct target_digest guard_survey(struct guard *guard, bool trusts_lasting);
 /* Fails the import if a client has written any selected key that exists in @databases. */
 void guard_audit(struct guard *guard, uint32_t databases);
 

@@ -49,7 +49,7 @@ static void adopt_target(struct mirror *mirror)
     if (guard->persists) fingerprint_list(&guard->prints, &guard->log.unsaved);
     fingerprint_close(&guard->prints);
     guard->age = GUARD_NONE_NEWER;
-    guard_survey(guard, false);
+    (void)guard_survey(guard, false); /* There is no digest to compare. */
     if (fingerprint_count(&guard->prints) > 0) guard_note_first_run(guard);
     guard_adopt_definitions(guard);
 }
@@ -275,10 +275,10 @@ void mirror_survey_standby(struct mirror *mirror)
     recall_definitions(mirror);
     guard->age = age_of_standby(mirror);
     guard_set_note(guard, GUARD_FIELDS_NOTE, 1);
-    guard_survey(guard, recorded != 0);
+    const uint32_t found = guard_survey(guard, recorded != 0).keys;
     if (!mirror_is_ok(mirror)) return;
 
-    const bool has_changed = recorded != 0 && recorded != guard_digest(guard, false).keys;
+    const bool has_changed = recorded != 0 && recorded != found;
     if (!conflict_may_write(mirror->import->choice, has_changed)) fail_as_fenced(mirror);
     if (guard->bridges) guard_log_read(guard);
     fingerprint_visit(&guard->prints, find_ttl, &has_ttl);
