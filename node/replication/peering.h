@@ -52,8 +52,8 @@ struct peering {
     uint64_t announce_ms;  /* The earliest time of the next ping_announce_move(). */
     uint64_t undecided_ms; /* Since when any claim has been undecided; 0: none is. */
     uint64_t held_ms;      /* Since when the peers have held this node; 0: they do not. */
-    uint64_t
-        leader_due_ms; /* Until then, a restart or an election explains the lack of a leader. */
+    /* Until then, a restart or an election explains the lack of a leader. */
+    uint64_t leader_due_ms;
 };
 
 /* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
