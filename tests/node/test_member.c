@@ -366,6 +366,8 @@ TEST(member, who_slept_while_all_others_were_replaced_finds_the_new_ones)
     expect_set(&trio, 1);
     EXPECT_FALSE(knows(&trio, 2, 1));
     thaw(&trio, 2);
+    /* It first waits for its own leader, because the new node could belong to a drill. */
+    trio_run(&trio, 3000 + 4 * (uint32_t)core_at(&trio, 2)->config->election_timeout_ms);
     trio_run(&trio, 3000);
     EXPECT_TRUE(knows(&trio, 2, 1));
     expect_kept(&trio, 2);
