@@ -22,7 +22,9 @@ json_t *ctl_problems_parse(const char *message)
         char severity[16];
         char code[32];
         char text[1024];
-        if (sscanf(at + 1, "%15[a-z] %31[a-z_]: %1023[^\n]", severity, code, text) != 3) continue;
+        /* A plain space in the format would also match a line break. */
+        if (sscanf(at + 1, "%15[a-z]%*[ ]%31[a-z_]:%*[ ]%1023[^\n]", severity, code, text) != 3)
+            continue;
         /* A text that is not UTF-8 is skipped. */
         (void)json_array_append_new(
             problems, json_pack("{ssssss}", "severity", severity, "code", code, "message", text));
