@@ -131,6 +131,8 @@ TEST(roster, a_learner_is_no_heir_of_one_of_two_voters)
     trio_open(&trio);
     change_for_good(&trio, 0, 2, GUARD_STANDBY);
     expect_set(&trio, 0);
+    /* Otherwise the leader steps down for lack of a quorum, before it looks for an heir. */
+    core_at(&trio, 0)->shard->replica->raft.election_timeout = 60000;
     lose(&trio, 1);
     trio_run(&trio, 10000);
     EXPECT_FALSE(core_quarantined(core_at(&trio, 1)));
