@@ -93,7 +93,7 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
               "|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads"
-              "|copy_busy|copy_conflicts|copy_expiry|copy_kills|copy_repeats")
+              "|copy_busy|copy_conflicts|copy_errors|copy_expiry|copy_kills|copy_repeats")
 SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search"
 SERVER_UNDER_ASAN = ("encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
                      "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback")

@@ -55,7 +55,7 @@ uint64_t guard_read_libraries(struct guard *guard, const struct slice *source, b
     fingerprint_close(&guard->newer_libraries);
     if (ctl_import_has_prefix(import) || (guard->is_exclusive && !ctl_import_selects_all(import)))
         return 0;
-    const struct resp_node *list = target_try(
+    const struct resp_node *list = target_call_optional(
         guard->target, ctl_import_state_database(import),
         TARGET_COMMAND("FUNCTION", slice_text("LIST"), slice_text("WITHCODE")));
     if (list->kind != RESP_ARRAY) return 0;

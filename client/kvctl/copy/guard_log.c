@@ -34,7 +34,7 @@ void guard_log_read(struct guard *guard)
     struct guard_log *log = &guard->log;
     for (bool has_more = true; has_more;) {
         /* A user who may not read the log cannot compare keys either. */
-        const struct resp_node *page = target_try(
+        const struct resp_node *page = target_call_optional(
             target, ctl_import_state_database(target->import),
             TARGET_COMMAND("LRANGE", guard_log_name(target, name),
                            TARGET_NUMBER(log->element_count),

@@ -276,8 +276,8 @@ static bool is_rival(struct mirror *mirror, struct slice key,
         if (slice_equal(key, slice_text(marker_name(mirror, clusters->items[i].cluster_id, name))))
             return true;
     }
-    const struct resp_node *value = target_try(&mirror->target, ctl_import_state_database(import),
-                                               TARGET_COMMAND("GET", key));
+    const struct resp_node *value = target_call_optional(
+        &mirror->target, ctl_import_state_database(import), TARGET_COMMAND("GET", key));
     const struct standby_status status = standby_status_parse(
         ctl_import_key_text(value->text, text));
     return status.state != STANDBY_NONE &&

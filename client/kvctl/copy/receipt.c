@@ -3,22 +3,48 @@
 #include "storage/base/hash.h"
 #include "storage/format/effect.h"
 
+/* A receipt that cannot be read would make a repeated run look like the first. */
+static bool must_read(const struct target *target)
+{
+    return !conflict_may_write(target->import->choice, true);
+}
+
 static const struct resp_node *query(struct target *target, const struct slice *args,
                                      uint32_t count)
 {
-    return target_try(target, ctl_import_state_database(target->import), args, count);
+    const uint64_t database = ctl_import_state_database(target->import);
+    return must_read(target) ? target_call_optional(target, database, args, count)
+                             : target_try(target, database, args, count);
 }
 
-/* Returns NULL after an error. The commands of receipts can be retried like reads. */
+/* The commands of receipts can be retried like reads. */
+static enum kv_err call_source(struct target *target, const struct slice *args, uint32_t count,
+                               const struct kv_reply **reply)
+{
+    struct kv_bytes words[4] = {0};
+    CHECK(count <= sizeof words / sizeof words[0]);
+    for (uint32_t i = 0; i < count; i++) words[i] = kv_bytes_of(args[i].data, args[i].size);
+    return kv_command(target->import->ctl->kv, KV_READ, words, count, reply);
+}
+
+/* Like query(). Returns NULL after an error. */
 static const struct kv_reply *query_source(struct target *target, const struct slice *args,
                                            uint32_t count)
 {
-    struct kv_bytes words[4] = {0};
+    struct ctl_import *import = target->import;
     const struct kv_reply *reply = NULL;
-    CHECK(count <= sizeof words / sizeof words[0]);
-    for (uint32_t i = 0; i < count; i++) words[i] = kv_bytes_of(args[i].data, args[i].size);
-    const enum kv_err result = kv_command(target->import->ctl->kv, KV_READ, words, count, &reply);
-    return result == KV_OK ? reply : NULL;
+    if (import->exit != CTL_DONE) return NULL;
+    const enum kv_err result = call_source(target, args, count, &reply);
+    if (result == KV_OK) return reply;
+
+    /* Only --prune can repeat a finished export. */
+    const char *message = kv_message(import->ctl->kv);
+    if (import->prunes && must_read(target) && !target_is_unavailable_command(slice_text(message)))
+        ctl_import_fail(import, ctl_exit_of(result), "source",
+                        "cannot read whether this export has run before: %s; run it again when "
+                        "the cluster is healthy",
+                        message);
+    return NULL;
 }
 
 /* Returns -1 if shard 0 has none. */
@@ -92,7 +118,8 @@ bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, 
     struct target *target = receipt->target;
     const struct ctl_import *import = target->import;
     const uint32_t wanted = ~receipt->omitted | 1u << ctl_import_state_database(import);
-    if (!target->is_cluster) return query_source(target, args, count) != NULL;
+    const struct kv_reply *unused = NULL;
+    if (!target->is_cluster) return call_source(target, args, count, &unused) == KV_OK;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if (((target->databases & wanted) >> i & 1) == 0 ||
             ctl_import_target(import, ctl_import_source(import, i)) != i)

@@ -152,6 +152,12 @@ const struct resp_node *target_try(struct target *target, uint64_t database,
 /* The same. An error reply fails the import. */
 const struct resp_node *target_call(struct target *target, uint64_t database,
                                     const struct slice *args, uint32_t count);
+/* The same, except for the errors of target_is_unavailable_command(). Use it, not target_try(), wherever an error
+ * counts as "there is none": a failed disk read must not hide a conflict. */
+const struct resp_node *target_call_optional(struct target *target, uint64_t database,
+                                             const struct slice *args, uint32_t count);
+/* Whether @error says that the server lacks the command, or that the user may not run it. */
+bool target_is_unavailable_command(struct slice error);
 /* Fails the import if the target has no JSON commands, which the document @key needs. */
 void target_require_json(struct target *target, struct slice key);
 void target_put_select(struct buf *out, uint64_t database);

@@ -267,15 +267,37 @@ const struct resp_node *target_try(struct target *target, uint64_t database,
     return &null;
 }
 
+static const struct resp_node *require_success(struct target *target, const struct resp_node *reply,
+                                               struct slice command)
+{
+    char name[CTL_IMPORT_TEXT_SIZE];
+    if (reply->kind != RESP_ERROR) return reply;
+    (void)ctl_redis_check(&target->redis, reply, ctl_import_key_text(command, name));
+    (void)fail(target);
+    return &null;
+}
+
 const struct resp_node *target_call(struct target *target, uint64_t database,
                                     const struct slice *args, uint32_t count)
 {
-    char name[CTL_IMPORT_TEXT_SIZE];
+    return require_success(target, target_try(target, database, args, count), args[0]);
+}
+
+bool target_is_unavailable_command(struct slice error)
+{
+    static const char *const codes[] = {"NOPERM", "ERR unknown command", "ERR unknown subcommand"};
+    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
+        if (memmem(error.data, error.size, codes[i], strlen(codes[i])) != NULL) return true;
+    }
+    return false;
+}
+
+const struct resp_node *target_call_optional(struct target *target, uint64_t database,
+                                             const struct slice *args, uint32_t count)
+{
     const struct resp_node *reply = target_try(target, database, args, count);
-    if (reply->kind != RESP_ERROR) return reply;
-    (void)ctl_redis_check(&target->redis, reply, ctl_import_key_text(args[0], name));
-    (void)fail(target);
-    return &null;
+    if (reply->kind == RESP_ERROR && target_is_unavailable_command(reply->text)) return reply;
+    return require_success(target, reply, args[0]);
 }
 
 void target_require_json(struct target *target, struct slice key)

@@ -8,8 +8,8 @@
 
 uint64_t target_index_list(struct target *target, uint8_t database, struct buf *list)
 {
-    const struct resp_node *names = target_try(target, ctl_import_target(target->import, database),
-                                               TARGET_ARGS(slice_text("FT._LIST")));
+    const struct resp_node *names = target_call_optional(
+        target, ctl_import_target(target->import, database), TARGET_ARGS(slice_text("FT._LIST")));
     for (uint32_t i = 1; i < names->span; i++)
         index_list_add(list,
                        &(struct index_definition){.database = database, .name = names[i].text});
