@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""A repeated copy keeps newer writes, whichever of its reads the cluster answers with an error."""
+"""A repeated copy keeps newer writes, whichever of its requests the cluster answers with an error."""
 
 import collections
+import os
 
 import harness
-from importing import REFUSED, run
-from mirroring import LIBRARY
+from importing import DONE, REFUSED, run
+from mirroring import LIBRARY, Background
 from test_copy_conflicts import DATA, WRITES, WithRedis, data_of, index
 from test_import_verify import Proxy
+from test_undo_repeat import SMALL
 
 READS = (b"CONFIG", b"DBSIZE", b"DUMP", b"EXISTS", b"FT.INFO", b"FT._LIST", b"FUNCTION LIST", b"GET", b"INFO", b"KV.GET",
          b"KV.INDEX", b"KV.NEWER", b"KV.RANGE", b"KV.RECEIPTNOTE", b"LRANGE", b"PEXPIRETIME", b"SCAN", b"SMEMBERS")
@@ -30,7 +32,7 @@ def parse(data):
 
 
 class Injector(Proxy):
-    """Counts the reads by name, and makes some of them fail."""
+    """Counts the requests by name, and makes some of them fail."""
 
     def __init__(self):
         super().__init__(0)
@@ -60,18 +62,30 @@ def state_of(client):
     return data_of(client), repr(client.pipeline([("FUNCTION", "LIST", "WITHCODE"), ("FT._LIST",)]))
 
 
-class FailedReads(WithRedis):
+class WithInjector(WithRedis):
     def new_cluster(self):
         self.injector = self.enterContext(Injector())
         self.address = self.injector.url.removeprefix("redis://")
-        cluster, client = super().new_cluster(advertise_client=self.address)
+        cluster, client = super().new_cluster(advertise_client=self.address, **SMALL)
         self.injector.target = cluster.nodes[0].client_port
         return cluster, client
 
+    def inject(self, name, numbers, *command):
+        self.injector.arm(name, numbers)
+        done = self.cluster.kvctl("--nodes", self.address, *map(str, command), timeout=90)
+        self.injector.name = None
+        return done
+
+    def assert_reported(self, code, done):
+        self.assertEqual(code, done.returncode, done.stderr)
+        self.assertIn("OOM injected", done.stderr)
+        self.assertNotIn("release 0.6", done.stderr)
+
+
+class FailedReads(WithInjector):
     def assert_kept(self, target, *command):
         def repeat(name=None, numbers=()):
-            self.injector.arm(name, numbers)
-            done = self.cluster.kvctl("--nodes", self.address, *map(str, command), timeout=90)
+            done = self.inject(name, numbers, *command)
             self.assertEqual(expected, state_of(target), (name, numbers, done.stderr))
             self.assertEqual(REFUSED, done.returncode, (name, numbers, done.stderr))
             return self.injector.counts
@@ -134,11 +148,65 @@ class FailedReads(WithRedis):
         run(self.theirs, DATA)
         self.ctl("import", self.saved())
         run(self.ours, WRITES)
-        self.injector.arm(b"KV.NEWER", EVERY)
-        command = "--nodes", self.address, "import", self.saved(), "--prune"
-        self.assertIn("OOM injected", self.ctl(*command, code=REFUSED))
-        self.ctl(*command, "--overwrite")
+        command = "import", self.saved(), "--prune"
+        self.assert_reported(REFUSED, self.inject(b"KV.NEWER", EVERY, *command))
+        self.assert_reported(DONE, self.inject(b"KV.NEWER", EVERY, *command, "--overwrite"))
         self.assert_same(self.theirs, self.ours)
+
+
+class FailedReceipts(WithInjector):
+    def test_an_import_stops_and_resumes(self):
+        run(self.theirs, DATA)
+        command = "import", self.saved()
+        self.inject(None, (), *command).check_returncode()
+        count = self.injector.counts[b"KV.RECEIPT"]
+        self.assertGreater(count, 2)
+        for number in range(count):
+            self.ours.call("FLUSHALL")
+            self.assert_reported(REFUSED, self.inject(b"KV.RECEIPT", [number], *command))
+            was_copied = self.ours.call("DEL", "deleted")
+            self.ctl(*command, "--keep-newer")
+            self.assertEqual([None if was_copied else b"old", b"old"], self.ours.call("MGET", "deleted", "set"), number)
+
+    def test_an_export_finishes(self):
+        run(self.ours, DATA)
+        self.assert_reported(DONE, self.inject(b"KV.RECEIPT", EVERY, "export", self.url, "--prune"))
+        self.assert_same(self.ours, self.theirs)
+
+    def drop_log(self):
+        for _ in range(80):
+            self.ours.call("SET", "churn", os.urandom(50000))
+        self.ours.call("DEL", "churn")
+        self.ctl("compact")
+
+    def test_an_undo_stops_and_resumes(self):
+        backup = harness.work_directory("undo") + "/backup"
+        expected = self.write(self.ours, DATA)
+        self.ours.call("FLUSHDB")
+        self.ctl("backup", "save", backup)
+        command = "undo", "flush", "--source", backup, "--yes", "--overwrite"
+        self.assert_reported(REFUSED, self.inject(b"KV.NEWER", EVERY, *command))
+        self.assertEqual({}, data_of(self.ours))
+
+        # The receipt is written last.
+        self.assert_reported(REFUSED, self.inject(b"KV.RECEIPT", EVERY, *command))
+        self.assertEqual(expected, data_of(self.ours))
+        expected = self.write(self.ours)
+        for failures, code in ((EVERY, REFUSED), ((), DONE), ((), DONE)):
+            self.drop_log()
+            done = self.inject(b"KV.RECEIPT", failures, *command)
+            self.assertIn("is gone", done.stderr)
+            self.assertEqual((code, expected), (done.returncode, data_of(self.ours)), done.stderr)
+
+    def test_a_follower_stops_if_it_cannot_raise_the_tokens(self):
+        primary, client = WithRedis.new_cluster(self, cluster_token="primary")
+        archive = f"file://{harness.work_directory('archive')}"
+        run(client, DATA)
+        Background(self, primary, "backup", "stream", archive)
+        harness.wait_until("the archive is usable", lambda: self.cluster.kvctl("import", archive, "--dry-run").returncode == DONE, 60, 0.2)
+        self.assert_reported(REFUSED, self.inject(b"KV.FENCE", [0], "import", "--follow", archive))
+        Background(self, self.cluster, "import", "--follow", archive).wait_for("following changes").stop()
+        self.assertGreater(self.ours.call("KV.LOCK", "lock", 1000, "me"), 1 << 32)
 
 
 if __name__ == "__main__":

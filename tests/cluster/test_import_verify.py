@@ -47,7 +47,9 @@ class Proxy:
                             end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                         peers |= {near: far, far: near}
                     elif ready in peers and not self.forward(ready, peers[ready]):
-                        del peers[peers.pop(ready)]
+                        for end in (ready, peers[ready]):
+                            del peers[end]
+                            end.close()
 
     def forward(self, source, target):
         try:

@@ -47,6 +47,7 @@ void guard_mark_progress(struct guard *guard)
 bool guard_claim(struct guard *guard, uint64_t identity)
 {
     struct target *target = guard->target;
+    target->is_receipt_optional = conflict_may_write(target->import->choice, true);
     receipt_open(&guard->receipt, target, identity);
     /* Only --prune can repeat a finished export, so no other writes to its source needlessly. */
     if (!target->is_cluster && !target->import->prunes && !guard->receipt.exists)
@@ -203,7 +204,8 @@ void guard_warn(struct guard *guard, const char *what, const char *why)
 
 void guard_warn_of_no_receipt(struct guard *guard)
 {
-    if (target_is_ok(guard->target) && !guard->target->import->is_dry_run)
+    struct target *target = guard->target;
+    if (target_is_ok(target) && !target->import->is_dry_run && !target->has_receipt_error)
         note_once(guard,
                   "warning: the cluster has not recorded this command, so repeating it can "
                   "replace newer writes; that needs release 0.6 and +set +exists ~kvctl-import:*");

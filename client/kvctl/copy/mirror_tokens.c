@@ -41,6 +41,6 @@ void mirror_raise_tokens(struct mirror *mirror)
         return;
     }
     mirror->token_retry_ms = ctl_now_ms() + RETRY_MS;
-    if (ctl_import_is_first_report(import, warning))
+    if (mirror_is_ok(mirror) && ctl_import_is_first_report(import, warning))
         ctl_note(import->ctl, &import->progress, "%s", warning);
 }

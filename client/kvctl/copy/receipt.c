@@ -3,18 +3,26 @@
 #include "storage/base/hash.h"
 #include "storage/format/effect.h"
 
-/* A receipt that cannot be read would make a repeated run look like the first. */
-static bool must_read(const struct target *target)
+static void warn_of_error(struct target *target, struct slice error)
 {
-    return !conflict_may_write(target->import->choice, true);
+    struct ctl_import *import = target->import;
+    if (target->has_receipt_error || target_is_unavailable_command(error)) return;
+    target->has_receipt_error = true;
+    ctl_note(import->ctl, &import->progress,
+             "warning: the cluster cannot record this command, so repeating it can replace newer "
+             "writes: %.*s",
+             (int)error.size, (const char *)error.data);
 }
 
+/* A receipt that cannot be read would make a repeated run look like the first. */
 static const struct resp_node *query(struct target *target, const struct slice *args,
                                      uint32_t count)
 {
     const uint64_t database = ctl_import_state_database(target->import);
-    return must_read(target) ? target_call_optional(target, database, args, count)
-                             : target_try(target, database, args, count);
+    if (!target->is_receipt_optional) return target_call_optional(target, database, args, count);
+    const struct resp_node *reply = target_try(target, database, args, count);
+    if (reply->kind == RESP_ERROR) warn_of_error(target, reply->text);
+    return reply;
 }
 
 /* The commands of receipts can be retried like reads. */
@@ -39,12 +47,25 @@ static const struct kv_reply *query_source(struct target *target, const struct s
 
     /* Only --prune can repeat a finished export. */
     const char *message = kv_message(import->ctl->kv);
-    if (import->prunes && must_read(target) && !target_is_unavailable_command(slice_text(message)))
+    if (!import->prunes || target_is_unavailable_command(slice_text(message))) return NULL;
+    if (target->is_receipt_optional) {
+        warn_of_error(target, slice_text(message));
+    } else {
         ctl_import_fail(import, ctl_exit_of(result), "source",
                         "cannot read whether this export has run before: %s; run it again when "
                         "the cluster is healthy",
                         message);
+    }
     return NULL;
+}
+
+/* An error is only a warning, because a cluster with a full disk must still be able to export its data. */
+static bool write_source(struct target *target, const struct slice *args, uint32_t count)
+{
+    const struct kv_reply *reply = NULL;
+    if (call_source(target, args, count, &reply) == KV_OK) return true;
+    warn_of_error(target, slice_text(kv_message(target->import->ctl->kv)));
+    return false;
 }
 
 /* Returns -1 if shard 0 has none. */
@@ -118,13 +139,12 @@ bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, 
     struct target *target = receipt->target;
     const struct ctl_import *import = target->import;
     const uint32_t wanted = ~receipt->omitted | 1u << ctl_import_state_database(import);
-    const struct kv_reply *unused = NULL;
-    if (!target->is_cluster) return call_source(target, args, count, &unused) == KV_OK;
+    if (!target->is_cluster) return write_source(target, args, count);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if (((target->databases & wanted) >> i & 1) == 0 ||
             ctl_import_target(import, ctl_import_source(import, i)) != i)
             continue;
-        const struct resp_node *reply = target_try(target, i, args, count);
+        const struct resp_node *reply = target_call_optional(target, i, args, count);
         if (reply->kind != RESP_SIMPLE && reply->kind != RESP_INT) return false;
         if (!receipt->may_have_shards) break;
     }

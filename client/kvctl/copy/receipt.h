@@ -27,7 +27,8 @@ void receipt_set_note(struct receipt *extra, uint64_t note);
 /* After receipt_commit(), the writes that precede receipt_prepare() count as older. A dry run does neither. */
 void receipt_prepare(struct receipt *receipt);
 void receipt_commit(struct receipt *receipt, uint64_t note);
-/* Executes an idempotent command in all shards of the selected databases. Returns false if one rejects it. */
+/* Executes an idempotent command in all shards of the selected databases. Returns false if one rejects it.
+ * On a target, that fails the import as in target_call_optional(). */
 bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, uint32_t count);
 /* The substitute for a receipt: the revision of the marker, or without one the current revision. 0: there is none,
  * as in a cluster with shards. */

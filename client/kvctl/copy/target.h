@@ -77,6 +77,9 @@ struct target {
     bool is_pipelined, lacks_select, is_unreadable;
     struct kv *writers[SPACE_DATABASES]; /* With is_pipelined; connected on first use. */
 
+    bool is_receipt_optional; /* The command is correct even if its receipts cannot be read. */
+    bool has_receipt_error;   /* A warning has said so. */
+
     struct ctl_redis redis;
     uint64_t connection_count;
     bool may_be_stale;     /* The node has reads = local, or the user may not find out. */

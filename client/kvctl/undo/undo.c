@@ -49,7 +49,7 @@ static void begin_writing(struct undo *undo)
 {
     undo->is_writing = undo->import->can_resume = true;
     (void)target_claim(&undo->mirror.target);
-    write_marker(undo, false);
+    write_marker(undo, undo->is_resumed && undo->run.is_complete);
 }
 
 /* Connects. Sets undo.run from the marker of an interrupted undo with the same command line, if there is one. */

@@ -152,7 +152,9 @@ enum err undo_repeat_find_completion(struct undo *undo)
                                        undo_find_note_batch);
 
     if (undo->kind != UNDO_SINCE) open_receipt(undo);
-    undo->was_completed = undo->receipt.exists && undo->receipt.note % 2 != 0;
+    /* A run can stop between its last marker and its receipt. */
+    undo->was_completed = (undo->receipt.exists && undo->receipt.note % 2 != 0) ||
+                          (undo->is_resumed && undo->run.is_complete);
     for (const struct keydir_entry *entry = keydir_seek(undo->batches, slice_text(""), &cursor);
          entry != NULL; entry = keydir_next(&cursor)) {
         struct undo_run run;
