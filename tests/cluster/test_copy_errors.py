@@ -168,6 +168,19 @@ class FailedReceipts(WithInjector):
             self.ctl(*command, "--keep-newer")
             self.assertEqual([None if was_copied else b"old", b"old"], self.ours.call("MGET", "deleted", "set"), number)
 
+    def test_an_import_finishes_without_the_receipt_of_another_shard(self):
+        self.cluster.run("MOVE", 5, self.cluster.add_shard())
+        run(self.theirs, [*DATA, ("SELECT", 5), *DATA])
+        command = "import", self.url, "--no-follow"
+        done = self.inject(b"KV.RECEIPT", range(5, len(EVERY), 16), *command)
+        self.assertIn("database 5: OOM injected", done.stderr)
+        self.ours.call("SELECT", 5)
+        self.assertEqual((DONE, b"old"), (done.returncode, self.ours.call("GET", "set")), done.stderr)
+
+        expected = self.write(self.ours)
+        self.ctl(*command, code=REFUSED)
+        self.assertEqual(expected, data_of(self.ours))
+
     def test_an_export_finishes(self):
         run(self.ours, DATA)
         self.assert_reported(DONE, self.inject(b"KV.RECEIPT", EVERY, "export", self.url, "--prune"))

@@ -8,8 +8,10 @@ from known import expected_failure, happens, harness
 from harness import Client, wait_until
 from importing import LATER, run
 from mirroring import LIBRARY
+from sharding import ShardedCluster
 from test_copy_busy import Killer, WithImport
 from test_copy_conflicts import WithRedis, WithStandby
+from test_copy_repeats import release_0_5
 from test_import_verify import Proxy
 
 
@@ -110,6 +112,39 @@ class FalseConflict(WithImport):
         wait_until("a key is about to expire", lambda: self.ours.call("PTTL", "first") < 1000, 30)
         with expected_failure("conflict: "):
             self.assertTrue(self.repeat())
+
+    def test_an_old_node_leads_between_two_imports(self):
+        self.cluster = ShardedCluster(3, 1, election_timeout=3000)
+        with release_0_5():
+            for node in self.cluster.nodes:
+                node.bin = harness.BIN
+        new, old = self.enterContext(self.cluster).followers()
+        new.terminate()
+        new.bin = None
+        new.start()
+        new.wait_serving()
+
+        def repeat_under(leader):
+            wait_until("the node leads", lambda: self.cluster.kvctl("leader", "transfer", leader.name).returncode == 0, 60, 0.2)
+            self.theirs.call("INCR", "counter")
+            return self.repeat()
+
+        repeat_under(new)
+        repeat_under(old)
+        with expected_failure('conflict: "counter"'):
+            self.assertTrue(repeat_under(new))
+
+
+class UnrelatedShard(WithRedis):
+    def test_an_import_does_not_need_it(self):
+        self.cluster = self.enterContext(ShardedCluster(3, 1, election_timeout=3000))
+        victim = self.cluster.followers()[0]
+        self.cluster.run("MOVE", 5, self.cluster.add_shard(victim))
+        victim.kill()
+        self.theirs.call("SET", "key", 1)
+        self.ctl("import", self.saved(), "--source-db", 0)
+        with expected_failure("database 5"):
+            self.assertTrue(self.ctl("import", self.saved(), "--timeout", "3s"))
 
 
 if __name__ == "__main__":

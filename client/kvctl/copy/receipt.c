@@ -59,7 +59,7 @@ static const struct kv_reply *query_source(struct target *target, const struct s
     return NULL;
 }
 
-/* An error is only a warning, because a cluster with a full disk must still be able to export its data. */
+/* An error is only a warning, because an export must work even if the source rejects writes. */
 static bool write_source(struct target *target, const struct slice *args, uint32_t count)
 {
     const struct kv_reply *reply = NULL;
@@ -134,7 +134,25 @@ void receipt_set_note(struct receipt *extra, uint64_t note)
     receipt_commit(extra, note);
 }
 
-bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, uint32_t count)
+/* The source may have no keys for this database. If its shard keeps an older position, more keys count as newer. */
+static void try_database(struct target *target, uint32_t database, const struct slice *args,
+                         uint32_t count)
+{
+    char text[CTL_IMPORT_WHY_SIZE];
+    struct ctl_import *import = target->import;
+    const struct resp_node *reply = target_try(target, database, args, count);
+    if (reply->kind != RESP_ERROR || target_is_unavailable_command(reply->text)) return;
+    (void)snprintf(
+        text, sizeof text,
+        "warning: repeating this command can report false conflicts in database %u: %.*s", database,
+        (int)reply->text.size, (const char *)reply->text.data);
+    if (ctl_import_is_first_report(import, text))
+        ctl_note(import->ctl, &import->progress, "%s", text);
+}
+
+/* Unless @needs_all, only the marker's database must accept the command. */
+static bool broadcast(const struct receipt *receipt, bool needs_all, const struct slice *args,
+                      uint32_t count)
 {
     struct target *target = receipt->target;
     const struct ctl_import *import = target->import;
@@ -144,11 +162,20 @@ bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, 
         if (((target->databases & wanted) >> i & 1) == 0 ||
             ctl_import_target(import, ctl_import_source(import, i)) != i)
             continue;
+        if (!needs_all && receipt->may_have_shards && i != ctl_import_state_database(import)) {
+            try_database(target, i, args, count);
+            continue;
+        }
         const struct resp_node *reply = target_call_optional(target, i, args, count);
         if (reply->kind != RESP_SIMPLE && reply->kind != RESP_INT) return false;
         if (!receipt->may_have_shards) break;
     }
-    return true;
+    return import->exit == CTL_DONE;
+}
+
+bool receipt_broadcast(const struct receipt *receipt, const struct slice *args, uint32_t count)
+{
+    return broadcast(receipt, true, args, count);
 }
 
 void receipt_prepare(struct receipt *receipt)
@@ -158,18 +185,19 @@ void receipt_prepare(struct receipt *receipt)
     /* A transaction across shards is acknowledged before all have applied it, which DBSIZE waits for. If the user may
      * not run that, kvctl's last keys can count as newer. */
     if (receipt->may_have_shards)
-        (void)receipt_broadcast(receipt, TARGET_ARGS(slice_text("DBSIZE")));
-    receipt->is_prepared = receipt_broadcast(
-        receipt, TARGET_COMMAND("KV.RECEIPT", slice_text("PREPARE"), TARGET_NUMBER(receipt->id)));
+        (void)broadcast(receipt, false, TARGET_ARGS(slice_text("DBSIZE")));
+    receipt->is_prepared = broadcast(
+        receipt, false,
+        TARGET_COMMAND("KV.RECEIPT", slice_text("PREPARE"), TARGET_NUMBER(receipt->id)));
 }
 
 void receipt_commit(struct receipt *receipt, uint64_t note)
 {
     CHECK(note <= RECEIPT_NUMBER_MASK);
     if (!receipt->is_prepared || !target_is_ok(receipt->target) ||
-        !receipt_broadcast(receipt,
-                           TARGET_COMMAND("KV.RECEIPT", slice_text("COMMIT"),
-                                          TARGET_NUMBER(receipt->id), TARGET_NUMBER(note))))
+        !broadcast(receipt, false,
+                   TARGET_COMMAND("KV.RECEIPT", slice_text("COMMIT"), TARGET_NUMBER(receipt->id),
+                                  TARGET_NUMBER(note))))
         return;
     receipt->exists = true;
     receipt->note = note;

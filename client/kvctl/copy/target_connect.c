@@ -252,6 +252,16 @@ bool target_await_replica(struct target *target, int64_t *since_ms)
     return true;
 }
 
+/* The node itself may be healthy, while a shard of the database has no leader. */
+static void name_database(struct target *target, uint64_t database)
+{
+    struct ctl_redis *redis = &target->redis;
+    if (!target->is_cluster || redis->state != CTL_REDIS_LOST) return;
+    const size_t size = strlen(redis->why);
+    (void)snprintf(redis->why + size, sizeof redis->why - size, " (database %" PRIu64 ")",
+                   database);
+}
+
 const struct resp_node *target_try(struct target *target, uint64_t database,
                                    const struct slice *args, uint32_t count)
 {
@@ -262,6 +272,7 @@ const struct resp_node *target_try(struct target *target, uint64_t database,
         resp_put_command(&target->redis.out, args, count);
         (void)target_expect(target, "SELECT");
         const struct resp_node *reply = target_read(target);
+        name_database(target, database);
         if (!target_retry(target, &since_ms)) return import->exit == CTL_DONE ? reply : &null;
     }
     return &null;
