@@ -69,6 +69,7 @@ struct fingerprint_id fingerprint_id_of(uint64_t space, struct slice name)
 static struct fingerprint print_of(const struct keydir_entry *entry)
 {
     const uint8_t *value = keydir_info(entry).inline_value.data;
+    CHECK(value != NULL);
     return (struct fingerprint){entry->revision, get_u32(value), get_u32(value + 4),
                                 get_u32(value + 8), get_u32(value + 12)};
 }
