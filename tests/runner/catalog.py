@@ -21,7 +21,7 @@ PARTS = {
     "mutants.shards": "the tests find planted bugs in sharding",
     "sanitize.unit": "unit tests, scenarios and the fuzz corpora under ASan and UBSan",
     "sanitize.cluster": "real processes under ASan and UBSan, above all kvctl's backup and export code",
-    "sanitize.search": "searches and the import of indexes under ASan and UBSan",
+    "sanitize.search": "searches, the import of indexes and the conflicts of copies under ASan and UBSan",
     "sanitize.server": "encryption, redis-server mode, CLIENT across nodes and streams under ASan and UBSan",
     "tsan": "libkvclient and sharded clusters under ThreadSanitizer",
     "arm64": "an arm64 build under QEMU: unit tests, the simulator, real processes",
@@ -92,9 +92,8 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
 # tests with real processes, and shards have their own threads only there.
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
-              "|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads"
-              "|copy_busy|copy_conflicts|copy_errors|copy_expiry|copy_kills|copy_repeats")
-SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search"
+              "|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
+SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search|copy_.*"
 SERVER_UNDER_ASAN = ("encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
                      "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback")
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
