@@ -4,7 +4,8 @@
 
 #define WORD_BASE 100000 /* All words have six digits, so their order is that of their numbers. */
 #define WORD_DIGITS 6u
-#define HOUR_MS 3600000
+/* A clock that jumps during an outage can add hours of downtime, which count against TTLs. */
+#define NEVER_MS (20 * 24 * 3600 * 1000)
 
 /* The filling of every other word can be packed. */
 static void put_word(struct buf *out, int32_t number, uint32_t width)
@@ -32,7 +33,7 @@ static void put_elements(struct buf *line, char letter, const struct model_comma
 
 static int32_t ttl_of(const struct model_command *command)
 {
-    if (command->timer == MODEL_TIMER_NEVER) return HOUR_MS;
+    if (command->timer == MODEL_TIMER_NEVER) return NEVER_MS;
     return 1 + command->value * command->value % SIM_TYPES_TTL_MAX_MS;
 }
 
