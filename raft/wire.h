@@ -29,7 +29,7 @@ enum wire_level {
         1, /* CLOCK, and keys that expire by the wall clock (storage/format/moment.h) */
     WIRE_LEVEL_MEMBERS =
         2, /* REACH, and members that come and go (node/replication/membership/member_check.h) */
-    WIRE_LEVEL_USERS = 3, /* FORWARD_LOGIN, and users in the log (node/server/acl/users.h) */
+    WIRE_LEVEL_USERS = 3, /* FORWARD_LOGIN, and users in the log (node/acl/users.h) */
     WIRE_LEVEL_TYPES =
         4, /* collections and databases (storage/format/space.h); frames from 91 on */
     WIRE_LEVEL_LARGE =

@@ -31,7 +31,7 @@ struct store_config {
     struct disk *disk;  /* keeps, until store_close */
     const char *folder; /* "shard-0000"; keeps */
     uint16_t shard;
-    uint64_t cluster_id; /* in all files: the storage id of node/replication/bootstrap/identity.h */
+    uint64_t cluster_id; /* in all files: the storage id of node/metadata/bootstrap/identity.h */
     uint64_t node_id;
     uint64_t hash_seed;       /* of the keydir; the same on all nodes of a cluster */
     uint64_t random_seed;     /* for the ids of new files */

@@ -912,7 +912,7 @@ MUTANTS = [
     ),
     (
         "members: the note that a node was removed is written last",
-        "node/replication/bootstrap/removal.c",
+        "node/metadata/bootstrap/removal.c",
         "    err = disk->replace(disk->context, REMOVAL_FILE, buf_slice(&note));\n",
         "    err = set_aside(disk, aside);\n"
         "    if (err == OK) err = disk->replace(disk->context, REMOVAL_FILE, buf_slice(&note));\n",

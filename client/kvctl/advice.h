@@ -3,8 +3,8 @@
 #ifndef KV_KVCTL_ADVICE_H
 #define KV_KVCTL_ADVICE_H
 
+#include "node/metadata/map/shard_map.h"
 #include "node/resp/slot_rules.h"
-#include "node/sharding/map/shard_map.h"
 
 #define ADVICE_PATTERNS_MAX 12u /* Of a group. */
 #define ADVICE_MOVES_MAX SHARD_NODES_MAX

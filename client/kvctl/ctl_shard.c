@@ -9,7 +9,7 @@
 #include "client/kvctl/ctl_rules.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/sharding/map/shard_loss.h"
+#include "node/metadata/map/shard_loss.h"
 
 #define POLL_MS 100
 

@@ -17,7 +17,7 @@
 #include "client/kvctl/ctl_help.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_upgrade.h"
-#include "node/server/config/version.h"
+#include "node/config/version.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/format/space.h"

@@ -65,7 +65,7 @@ kv_need(EXPAT expat 2.4 expat)
 kv_need(JANSSON jansson 2.13 jansson)
 kv_need(LUA lua5.1 5.1.5 "Lua 5.1")
 kv_need(BITOP lua5.1-bitop 1.0 lua-bitop)
-# node/scripting/lua/sandbox_intern.c replaces two internal functions of Lua, which needs the static library of this very release.
+# node/lua/sandbox_intern.c replaces two internal functions of Lua, which needs the static library of this very release.
 if(NOT LUA_VERSION VERSION_EQUAL 5.1.5)
   message(FATAL_ERROR "Lua 5.1.5 is needed, found ${LUA_VERSION}: run deploy/deps")
 endif()

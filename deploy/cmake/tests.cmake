@@ -85,7 +85,7 @@ if(NOT KV_FUZZ)
   add_library(kv_test_shared SHARED)
   foreach(library kv_sim kv_core kv_protocol kv_raft kv_storage)
     # Lua's archive cannot be part of a shared library, so it stays in each program with the code that uses its internals.
-    target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/scripting/lua/[^/]+$>)
+    target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/lua/[^/]+$>)
   endforeach()
   # Nor can libraft's: each program links it, and exports what this library calls.
   target_link_libraries(kv_test_shared INTERFACE ${test_libraries}

@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/barrier.h"
 #include "node/commands/cmd_client_info.h"
 #include "node/commands/command.h"
@@ -19,10 +21,8 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/sessions.h"
 #include "node/sharding/bus/report.h"
 #include "storage/format/space.h"
 #include "node/engine/cluster_options.h"

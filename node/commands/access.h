@@ -6,8 +6,8 @@
 #ifndef KV_COMMANDS_ACCESS_H
 #define KV_COMMANDS_ACCESS_H
 
+#include "node/acl/denials.h"
 #include "node/commands/catalog.h"
-#include "node/server/acl/denials.h"
 
 #define ACCESS_TEXT_SIZE 256u
 #define ACCESS_STEPS_MAX (8u * MIB) /* Pattern matching budget per command or transaction. */

@@ -2,14 +2,14 @@
 
 #include <ctype.h>
 
+#include "node/acl/audit_log.h"
+#include "node/acl/login.h"
+#include "node/acl/rules.h"
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
-#include "node/server/acl/audit_log.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/rules.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
-#include "node/server/util/net.h"
+#include "node/runtime/context.h"
+#include "node/runtime/net.h"
+#include "node/session/session.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 

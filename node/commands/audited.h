@@ -1,9 +1,9 @@
-/* audited.h - decides which commands go to the audit log (node/server/acl/audit_log.h), and which arguments are
+/* audited.h - decides which commands go to the audit log (node/acl/audit_log.h), and which arguments are
  * secret. */
 #ifndef KV_COMMANDS_AUDITED_H
 #define KV_COMMANDS_AUDITED_H
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 struct core;

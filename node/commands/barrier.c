@@ -1,13 +1,13 @@
 #include "node/commands/barrier.h"
 
+#include "node/acl/login.h"
 #include "node/commands/access.h"
 #include "node/engine/shard.h"
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 
 #define NOT_APPLIED_TEXT                                                                           \
     "UNCERTAIN the change is committed, but may not be in force on this node yet: check "          \

@@ -1,12 +1,12 @@
 #include "node/commands/call.h"
 
+#include "node/acl/login.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/blocking.h"
 #include "node/pubsub/push.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 
 const struct command *call_find_command(const struct session *session, struct slice name)

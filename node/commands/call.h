@@ -2,7 +2,7 @@
 #ifndef KV_COMMANDS_CALL_H
 #define KV_COMMANDS_CALL_H
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 struct session;

@@ -5,8 +5,8 @@
 #ifndef KV_COMMANDS_CATALOG_H
 #define KV_COMMANDS_CATALOG_H
 
-#include "node/server/acl/rules.h"
-#include "node/server/session/traits.h"
+#include "node/acl/rules.h"
+#include "node/session/traits.h"
 
 struct subcommand;
 

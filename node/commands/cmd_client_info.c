@@ -2,12 +2,12 @@
 
 #include <inttypes.h>
 
+#include "node/acl/login.h"
 #include "node/engine/blocking.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
 #include "node/transactions/multi/txn.h"
 #include "raft/peer.h"
 

@@ -7,8 +7,8 @@
 #include "node/engine/blocking.h"
 #include "node/engine/eval.h"
 #include "node/pubsub/push.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/sessions.h"
 
 void cmd_monitor(struct eval *eval)
 {

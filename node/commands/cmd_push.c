@@ -1,8 +1,8 @@
 #include "node/commands/cmd_push.h"
 
+#include "node/config/config.h"
 #include "node/engine/eval.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 /* Returns the error for a message that is too large, or NULL. */
 const char *cmd_publish_refusal(const struct core *core, const struct pubsub_message *message)

@@ -1,13 +1,13 @@
 #include "node/commands/cmd_tracking.h"
 
 #include "node/commands/within.h"
+#include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/sessions.h"
 #include "node/transactions/multi/txn.h"
-#include "node/engine/jobs/job_snapshot.h"
 
 #define ANY_DATABASE ((1u << SPACE_DATABASES) - 1)
 

@@ -4,17 +4,17 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "node/acl/audit_log.h"
+#include "node/acl/login.h"
 #include "node/engine/eval.h"
 #include "node/engine/jobs/job.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/finding.h"
 #include "node/pubsub/feeds/commit.h"
-#include "node/server/acl/audit_log.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/session/sessions.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
 

@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 /* A command nested in the arguments of another. */

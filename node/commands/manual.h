@@ -3,7 +3,7 @@
 #ifndef KV_COMMANDS_MANUAL_H
 #define KV_COMMANDS_MANUAL_H
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 #define MANUAL_READ_HERE                                                                           \

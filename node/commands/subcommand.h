@@ -6,7 +6,7 @@
 
 #include <stdbool.h>
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 enum subcommand_flag {

@@ -2,10 +2,10 @@
 
 #include <inttypes.h>
 
+#include "node/config/config.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 
 #define KEY_SIZE 48u

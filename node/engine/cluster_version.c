@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/logger.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/logger.h"
 #include "storage/base/check.h"
 #include "storage/format/reserved.h"
 

@@ -2,7 +2,7 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 const char *databases_text(uint32_t name)
 {

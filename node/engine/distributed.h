@@ -9,7 +9,7 @@
 #define KV_ENGINE_DISTRIBUTED_H
 
 #include "node/engine/read_admission.h"
-#include "node/server/session/head.h"
+#include "node/session/head.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
 #include "storage/format/space.h"

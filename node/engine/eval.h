@@ -13,8 +13,8 @@
 
 #include "node/engine/batch/batch.h"
 #include "node/resp/resp.h"
-#include "node/server/session/session.h"
-#include "node/server/session/traits.h"
+#include "node/session/session.h"
+#include "node/session/traits.h"
 #include "storage/index/keydir.h"
 
 struct core;

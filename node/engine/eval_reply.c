@@ -5,7 +5,7 @@
 #include "node/engine/eval.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
-#include "node/server/util/errors.h"
+#include "node/runtime/errors.h"
 
 #define ERROR_SIZE_MAX (CONFIG_MESSAGE_SIZE + 256u)
 

@@ -2,7 +2,7 @@
 
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/offsets.h"
 
 #define WAIT_MS_MAX 1500u /* The voter that could decide between two clocks may be down. */

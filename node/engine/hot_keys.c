@@ -2,7 +2,7 @@
 
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"

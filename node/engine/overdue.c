@@ -2,7 +2,7 @@
 
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
-#include "node/server/util/glob.h"
+#include "node/runtime/glob.h"
 
 /* A search that takes more steps assumes a match. One step is that of a glob. */
 #define STEPS_MAX (1u << 17)

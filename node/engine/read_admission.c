@@ -2,8 +2,8 @@
 
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 
 #define KEY_LOCK_UNITS 2u

@@ -6,7 +6,7 @@
 #include "node/engine/distributed.h"
 #include "node/engine/jobs/job.h"
 #include "node/engine/kvlock.h"
-#include "node/server/session/buffers.h"
+#include "node/session/buffers.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -2,7 +2,7 @@
 #ifndef KV_ENGINE_SESSION_HEAD_H
 #define KV_ENGINE_SESSION_HEAD_H
 
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 
 /* Consumes @size bytes of input: the head command, whose values are not needed any more. */
 void session_consume(struct session *session, uint64_t size);

@@ -3,7 +3,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/store_disk.h"

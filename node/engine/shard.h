@@ -7,6 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/config/config.h"
 #include "node/engine/batch/batch.h"
 #include "node/engine/batch/block_cache.h"
 #include "node/engine/batch/fetch.h"
@@ -26,8 +27,7 @@
 #include "node/engine/memory/memory.h"
 #include "node/engine/order.h"
 #include "node/engine/touches.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/peer.h"
 #include "raft/replica.h"
 #include "storage/disk.h"

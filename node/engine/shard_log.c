@@ -3,9 +3,9 @@
 
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 
 #define NO_ROOM_REPEAT_MS 60000u
 /* A shorter hang is logged as a stall once it is over (node/monitoring/stalls.h). */

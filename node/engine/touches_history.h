@@ -10,7 +10,7 @@
 #define KV_ENGINE_TOUCHES_HISTORY_H
 
 #include "node/engine/touches.h"
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 #define TOUCHES_RECORD_SIZE 10u
 

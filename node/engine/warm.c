@@ -1,6 +1,6 @@
 #include "node/engine/warm.h"
 
-#include "node/server/session/preparse.h"
+#include "node/session/preparse.h"
 #include "storage/base/limits.h"
 #include "storage/format/metadata.h"
 

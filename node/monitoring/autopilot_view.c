@@ -1,11 +1,11 @@
 #include "node/monitoring/autopilot_view.h"
 
+#include "node/config/config.h"
 #include "node/monitoring/shard_view.h"
 #include "node/replication/membership/autopilot_state.h"
 #include "node/replication/membership/member_shards.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/topology.h"
 
 enum autopilot_mode autopilot_view_mode(const struct core *core)

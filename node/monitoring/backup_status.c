@@ -1,9 +1,9 @@
 #include "node/monitoring/backup_status.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/shard_view.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/format/reserved.h"
 
 #define SAVE_KEY RESERVED_PREFIX "backup:save"

@@ -5,11 +5,11 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/shard_view.h"
-#include "node/replication/bootstrap/identity.h"
 #include "node/replication/repair/repair_records.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "storage/base/mem.h"
 
 #define FLAG_STOPPING 1u

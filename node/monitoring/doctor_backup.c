@@ -3,7 +3,7 @@
 
 #include "node/engine/shard.h"
 #include "node/monitoring/backup_status.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define MINUTE_MS UINT64_C(60000)
 #define STREAM_AGE_MAX_MS (5 * MINUTE_MS)

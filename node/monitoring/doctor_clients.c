@@ -3,14 +3,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/config/config.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/stages.h"
 #include "node/monitoring/vitals.h"
-#include "node/server/config/config.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/user.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
 
 #define FEW_CLIENTS 500u /* a lower client limit is a warning regardless of load */
 #define MANY_PERCENT 90u

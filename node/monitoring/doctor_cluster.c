@@ -4,9 +4,9 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/shard_view.h"
-#include "node/replication/bootstrap/identity.h"
 #include "node/replication/leader.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/replication/membership/member_reconcile.h"
@@ -14,7 +14,7 @@
 #include "node/replication/outage.h"
 #include "node/replication/peering.h"
 #include "node/replication/skew.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/topology.h"
 
 #define SILENT_MS 3000u

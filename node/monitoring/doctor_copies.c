@@ -9,7 +9,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/format/reserved.h"
 
 #define UNDO_PREFIX RESERVED_IMPORT_PREFIX "undo:"

@@ -1,6 +1,9 @@
 /* doctor_self.c - health checks of this node's disk, data, certificates and listeners. */
 #include <inttypes.h>
 
+#include "node/acl/login.h"
+#include "node/acl/users.h"
+#include "node/config/exposure.h"
 #include "node/engine/databases.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/memory/memory.h"
@@ -9,11 +12,8 @@
 #include "node/replication/peering.h"
 #include "node/replication/rejoin.h"
 #include "node/replication/repair/integrity.h"
+#include "node/runtime/context.h"
 #include "node/search/indexer.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/exposure.h"
-#include "node/server/util/context.h"
 #include "storage/keyring.h"
 #include "storage/store_disk.h"
 

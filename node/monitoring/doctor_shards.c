@@ -5,12 +5,12 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
+#include "node/metadata/map/shard_loss.h"
 #include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/shard_view.h"
 #include "node/replication/membership/member_shards.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/topology.h"
-#include "node/sharding/map/shard_loss.h"
 #include "storage/base/hash.h"
 
 #define REPLICAS_WANTED 3u

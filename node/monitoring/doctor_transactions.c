@@ -5,7 +5,7 @@
 
 #include "node/engine/shard.h"
 #include "node/monitoring/vitals.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/store_past.h"
 
 #define CROSS_SHARD_RATE 50u /* commands per second */

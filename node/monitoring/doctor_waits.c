@@ -7,7 +7,7 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/stalls.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define WINDOW ((UINT64_C(1) << 60) - 1) /* a minute */
 /* an open finding stays open while one of these bits is set */

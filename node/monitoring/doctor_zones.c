@@ -1,11 +1,11 @@
 #include "node/monitoring/doctor_zones.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/doctor_inner.h"
-#include "node/replication/bootstrap/identity.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/replication/membership/member_shards.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
 

@@ -2,7 +2,7 @@
 #ifndef KV_MONITORING_DOCTOR_ZONES_H
 #define KV_MONITORING_DOCTOR_ZONES_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 struct core;
 

@@ -3,8 +3,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/format/space.h"

@@ -6,7 +6,7 @@
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/replication/leader.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/bus.h"
 #include "storage/base/mem.h"
 

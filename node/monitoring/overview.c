@@ -16,10 +16,10 @@
 #include "node/monitoring/undo_view.h"
 #include "node/monitoring/vitals.h"
 #include "node/replication/membership/conf_change.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/server/discovery/advertise.h"
-#include "node/server/session/user.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/session/user.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
 

@@ -5,9 +5,9 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/vitals_inner.h"
 #include "node/replication/leader.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/search/indexer.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
 #include "storage/store_changes.h"
 
 enum peer_search readiness_search(const struct core *core)

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "node/monitoring/shard_view.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/search/indexer.h"
 #include "node/search/search.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
 #include "node/sharding/bus/topology.h"
 #include "storage/base/hash.h"
 #include "storage/base/json.h"

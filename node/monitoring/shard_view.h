@@ -5,9 +5,9 @@
 #define KV_MONITORING_SHARD_VIEW_H
 
 #include "node/engine/distributed.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/monitoring/finding.h"
 #include "node/monitoring/undo_status.h"
-#include "node/sharding/map/shard_map.h"
 
 #define SHARD_VIEW_HEALTH_SIZE 200u
 

@@ -2,10 +2,10 @@
 
 #include "node/engine/blocking.h"
 #include "node/engine/shard.h"
-#include "node/server/session/session_route.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/traits.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session_route.h"
+#include "node/session/sessions.h"
+#include "node/session/traits.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 

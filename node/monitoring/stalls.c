@@ -3,14 +3,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/config/config_shards.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/events.h"
 #include "node/replication/leader.h"
-#include "node/server/config/config_shards.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "storage/base/mem.h"
 
 #define PENDING_MS 200u /* a wait this long may become a symptom, so the log line is deferred */

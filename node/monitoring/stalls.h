@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/server/session/traceparent.h"
+#include "node/session/traceparent.h"
 
 #define STALLS_QUIET_MS 500u
 #define STALLS_AGE_MS 10000u /* An ongoing stall is logged after this time. */

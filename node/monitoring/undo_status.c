@@ -5,7 +5,7 @@
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/shard_view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/topology.h"
 
 #define RETRY_MS 10000u

@@ -4,7 +4,7 @@
 
 #include "node/engine/shard.h"
 #include "node/monitoring/flush_list.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/json.h"
 #include "storage/base/mem.h"
 

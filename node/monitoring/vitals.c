@@ -2,14 +2,14 @@
 
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/readiness.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/replication/bootstrap/identity.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/membership/conf_change.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/mem.h"
 
 #define HISTORY_RETRY_MS 5000u

@@ -4,7 +4,7 @@
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/peer.h"
 
 #define NUMBER_MAX ((uint64_t)1 << 53) /* exact in JavaScript; sums cannot overflow */

@@ -1,6 +1,7 @@
 /* vitals_look.c - samples this node's own vitals. */
 #include <stdio.h>
 
+#include "node/config/config_shards.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
@@ -15,9 +16,8 @@
 #include "node/replication/repair/loss.h"
 #include "node/replication/repair/repair_records.h"
 #include "node/replication/skew.h"
-#include "node/server/config/config_shards.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/sessions.h"
 
 #define NO_LEADER "no leader is known: "
 #define RATES_MS_MIN 500u /* over a shorter time rates are noise */

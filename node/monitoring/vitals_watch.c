@@ -11,7 +11,7 @@
 #include "node/replication/ping.h"
 #include "node/replication/repair/loss.h"
 #include "node/replication/repair/repair_records.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/hash.h"
 
 #define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */

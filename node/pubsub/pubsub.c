@@ -1,12 +1,12 @@
 /* pubsub.c - channels, patterns and who listens to them; messages are in pubsub_queue.c. */
 #include "node/pubsub/pubsub_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #include "node/engine/shard.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/user.h"
-#include "node/server/util/glob.h"
+#include "node/runtime/glob.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

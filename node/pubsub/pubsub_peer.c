@@ -1,8 +1,8 @@
 /* pubsub_peer.c - sends messages to the peers and receives theirs, with flow control. */
 #include "node/pubsub/pubsub_inner.h"
 
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/config/config.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

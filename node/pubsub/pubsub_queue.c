@@ -5,14 +5,14 @@
  * published it waits for its answer, other nodes get no credit while the queue is full, and notifications are
  * not made before it is empty: so neither a turn nor the queue is ever long. */
 #include "node/pubsub/pubsub_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #include "node/engine/shard.h"
 #include "node/pubsub/pubsub_shards.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/user.h"
-#include "node/server/util/glob.h"
+#include "node/runtime/glob.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -1,14 +1,14 @@
 #include "node/pubsub/pubsub_shards.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/pubsub/pubsub_inner.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/server/discovery/slot_share.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "node/sharding/bus/shard_status.h"
-#include "node/sharding/map/shard_map.h"
 #include "storage/base/mem.h"
 
 #define WINDOW_SIZE (1u * MIB)

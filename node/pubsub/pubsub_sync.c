@@ -5,7 +5,7 @@
  * loses its last subscriber stays in the list until its zero count is sent. */
 #include "node/pubsub/pubsub_inner.h"
 
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define SLICE_COUNT 1024u /* channels per frame, and per iteration when cleaning up */
 #define FRAME_SIZE (64u * KIB)

@@ -1,6 +1,6 @@
 /* push_urgent.c - sends invalidations ahead of the replies that would delay them. See push.h. */
 #include "node/pubsub/push.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 
 /* Longer copies are replaced by one invalidation of all keys. */

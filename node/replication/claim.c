@@ -3,12 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/replication/bootstrap/identity.h"
-#include "node/replication/bootstrap/listed.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/bootstrap/listed.h"
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "raft/handshake.h"
 
 #define ANSWER_MS 2000u  /* After that, a connection without a PONG may be half-open. */

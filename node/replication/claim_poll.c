@@ -2,7 +2,7 @@
 
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define ROUND_MS_MIN 100u
 #define ROUND_MS_MAX 2000u

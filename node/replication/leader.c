@@ -4,12 +4,12 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/outage.h"
 #include "node/replication/peering.h"
 #include "node/replication/repair/loss.h"
 #include "node/replication/repair/repair_records.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/store_snapshot.h"
 
 const struct peer *leader_peer(const struct core *core)

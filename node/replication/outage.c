@@ -4,11 +4,11 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/leader.h"
 #include "node/replication/peering.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 
 #define INTERVAL_MS 1000u
 #define SILENT_MS 3000u

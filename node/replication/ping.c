@@ -4,7 +4,7 @@
 #include "node/replication/claim.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/membership/addresses.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define BODY_SIZE 12u
 #define REPORT_SIZE 20u

@@ -1,10 +1,10 @@
 #include "node/replication/plaintext_guard.h"
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/repair/loss.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "raft/peer.h"
 #include "storage/base/check.h"
 

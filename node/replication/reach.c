@@ -1,7 +1,7 @@
 #include "node/replication/reach.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/wire.h"
 #include "storage/base/hash.h"
 

@@ -24,7 +24,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/server/session/head.h"
+#include "node/session/head.h"
 #include "raft/wire.h"
 #include "storage/base/limits.h"
 

@@ -3,8 +3,8 @@
 #include "node/engine/shard.h"
 #include "node/replication/peering.h"
 #include "node/replication/repair/loss.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "raft/guard.h"
 #include "storage/store_disk.h"
 

@@ -5,8 +5,8 @@
 #include "node/replication/forwarding/workers.h"
 #include "node/replication/leader.h"
 #include "node/replication/ping.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
 

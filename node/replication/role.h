@@ -12,7 +12,7 @@
 #ifndef KV_REPLICATION_ROLE_H
 #define KV_REPLICATION_ROLE_H
 
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 
 /* Returns the node that a replica names as its master, or 0 if there is none. */
 uint64_t role_master(const struct core *core, const struct session *session);

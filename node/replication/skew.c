@@ -5,8 +5,8 @@
 
 #include "node/engine/shard.h"
 #include "node/replication/leader.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 
 #define INTERVAL_MS 1000u
 #define SKEW_MIN_MS 2000u /* a leader logs its clock once a second */

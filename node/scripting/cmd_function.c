@@ -2,11 +2,11 @@
 #include "node/engine/jobs/job.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/shard.h"
+#include "node/runtime/glob.h"
 #include "node/scripting/cache/libraries.h"
 #include "node/scripting/cache/scripts.h"
 #include "node/scripting/cmd_script.h"
 #include "node/scripting/eval_script.h"
-#include "node/server/util/glob.h"
 #include "node/types/rdb_function.h"
 
 #define ENGINE "LUA"

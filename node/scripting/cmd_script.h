@@ -3,7 +3,7 @@
 #define KV_SCRIPTING_CMD_SCRIPT_H
 
 #include "node/engine/eval.h"
-#include "node/scripting/lua/script.h"
+#include "node/lua/script.h"
 
 #define CMD_SCRIPT_DEBUGGER_TEXT                                                                   \
     "ERR there is no debugger for scripts: this connection cannot run scripts until SCRIPT DEBUG " \

@@ -10,13 +10,13 @@
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/metrics/slowlog.h"
 #include "node/monitoring/stalls.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "node/scripting/cache/libraries.h"
 #include "node/scripting/cache/scripts.h"
 #include "node/scripting/cmd_script.h"
 #include "node/scripting/eval_script_inner.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/session/sessions.h"
 #include "node/transactions/eval_job.h"
 
 #define INLINE_SLICES 2u

@@ -10,7 +10,7 @@
 #define KV_SCRIPTING_EVAL_SCRIPT_H
 
 #include "node/engine/eval.h"
-#include "node/scripting/lua/script.h"
+#include "node/lua/script.h"
 
 #define EVAL_SCRIPT_JOBS_MAX 4u
 

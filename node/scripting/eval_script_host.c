@@ -11,9 +11,9 @@
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "node/scripting/eval_script_inner.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
 

@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <utf8proc.h>
 
-#include "node/server/config/version.h"
+#include "node/config/version.h"
 #include "storage/base/hash.h"
 
 #define VERSION                                                                                    \

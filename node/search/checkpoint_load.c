@@ -2,8 +2,8 @@
 #include <inttypes.h>
 
 #include "node/engine/shard.h"
+#include "node/runtime/logger.h"
 #include "node/search/indexer_inner.h"
-#include "node/server/util/logger.h"
 #include "storage/base/mem.h"
 #include "storage/store_past.h"
 

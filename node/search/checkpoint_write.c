@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
+#include "node/runtime/logger.h"
 #include "node/search/indexer_inner.h"
-#include "node/server/util/logger.h"
 #include "storage/store_past.h"
 
 #define SEGMENT_SHARE 8u /* A smaller index is rebuilt faster than the log is replayed. */

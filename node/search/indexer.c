@@ -4,14 +4,14 @@
 #include "node/engine/databases.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/shard.h"
+#include "node/runtime/fiber.h"
+#include "node/runtime/logger.h"
 #include "node/search/indexer_inner.h"
-#include "node/server/util/fiber.h"
-#include "node/server/util/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/store_past.h"
 #include "node/engine/memory/ceiling.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "storage/base/hash.h"
 
 #define DOCUMENT_UNITS 4u

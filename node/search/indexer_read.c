@@ -3,8 +3,8 @@
  * Commands read keys through eval.h, which needs a session and a leader, and hides what has expired. This reads the
  * applied state as it is. The key may change at any pause. It is then queued again, so a mixed result is never used. */
 #include "node/engine/shard.h"
+#include "node/runtime/fiber.h"
 #include "node/search/indexer_inner.h"
-#include "node/server/util/fiber.h"
 #include "storage/format/compress.h"
 #include "storage/store_value.h"
 #include "storage/store_past.h"

@@ -6,8 +6,8 @@
 
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/shard.h"
+#include "node/runtime/logger.h"
 #include "node/search/indexer_inner.h"
-#include "node/server/util/logger.h"
 
 #define FREE_BLOCKS 1024u
 #define MARGIN_SHARE                                                                               \

@@ -2,11 +2,11 @@
 
 #include <math.h>
 
+#include "node/acl/users.h"
 #include "node/engine/jobs/task_scope.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
-#include "node/server/acl/users.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 #include "node/types/collection.h"
 
 #define DELETE_UNITS 8u

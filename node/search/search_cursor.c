@@ -1,11 +1,11 @@
 #include "node/search/search_cursor.h"
 
+#include "node/acl/login.h"
 #include "node/engine/shard.h"
+#include "node/metadata/map/shard_map.h"
+#include "node/runtime/reply_scan.h"
+#include "node/runtime/sharding.h"
 #include "node/search/search.h"
-#include "node/server/acl/login.h"
-#include "node/server/util/reply_scan.h"
-#include "node/server/util/sharding.h"
-#include "node/sharding/map/shard_map.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 

@@ -4,7 +4,7 @@
 #include "node/search/search.h"
 #include "node/search/search_alias.h"
 #include "node/search/search_cursor.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 #include "node/types/score.h"
 
 /* A shard's state is these u64, and then the sized key, field and reason of its last failure. */

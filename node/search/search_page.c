@@ -1,6 +1,6 @@
 #include "node/search/search_page.h"
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 static bool awaits(const struct search_row *row, uint64_t shard)
 {

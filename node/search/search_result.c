@@ -4,8 +4,8 @@
 
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/shard.h"
+#include "node/runtime/context.h"
 #include "node/search/aggregate_groups.h"
-#include "node/server/util/context.h"
 
 /* Sending the fields of as many rows as fit in one slice, most of them in vain, is cheaper than another round. */
 #define EAGER_ROW_UNITS 64u

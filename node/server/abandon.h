@@ -1,4 +1,4 @@
-/* abandon.h - sheds the commands of clients that have given up (node/server/session/departure.h).
+/* abandon.h - sheds the commands of clients that have given up (node/session/departure.h).
  *
  * Queues are served oldest first. Once a wait exceeds the clients' timeout, a node would otherwise work only for
  * clients that are gone, while each of their retries joins the queue.
@@ -15,7 +15,7 @@
 #ifndef KV_SERVER_ABANDON_H
 #define KV_SERVER_ABANDON_H
 
-#include "node/server/session/departure.h"
+#include "node/session/departure.h"
 #include "storage/base/err.h"
 
 #define ABANDON_TEXT                                                                               \

@@ -12,8 +12,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/server/config/config.h"
-#include "node/server/util/net.h"
+#include "node/config/config.h"
+#include "node/runtime/net.h"
 #include "storage/disk.h"
 
 struct budget;
@@ -57,7 +57,7 @@ bool core_drained(const struct core *core);
 /* All done (or `drain` is over): destroy it and exit 0 */
 bool core_stopped(const struct core *core);
 /* It stopped because it is no member any more: what it has is to be set aside
- * (node/replication/bootstrap/removal.h). */
+ * (node/metadata/bootstrap/removal.h). */
 bool core_removed(const struct core *core);
 /* Non-zero: the core cannot go on (damage found while running): log line was given, exit with this code. */
 int core_failed(const struct core *core);
@@ -100,7 +100,7 @@ struct session *core_client_open(struct core *core, void *connection, enum clien
 void core_client_secure(struct core *core, struct session *session, const char *user);
 void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,
                        uint64_t size);
-/* The same with the @preparse of the commands in them (node/server/session/preparse.h), which may be empty. */
+/* The same with the @preparse of the commands in them (node/session/preparse.h), which may be empty. */
 void core_client_commands(struct core *core, struct session *session, struct slice bytes,
                           struct slice preparse);
 void core_client_writable(struct core *core, struct session *session);

@@ -13,7 +13,7 @@
 #include "node/server/backlog.h"
 #include "node/server/core_inner.h"
 #include "node/server/output_stall.h"
-#include "node/server/session/buffers.h"
+#include "node/session/buffers.h"
 #include "node/sharding/bus/channel.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"

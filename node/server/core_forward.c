@@ -7,7 +7,7 @@
 #include "node/engine/databases.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/server/core_inner.h"
-#include "node/server/session/session_route.h"
+#include "node/session/session_route.h"
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
 #include "node/transactions/multi/txn.h"

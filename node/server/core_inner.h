@@ -1,9 +1,12 @@
 /* core_inner.h - the memory of a core, and the functions that the files directly in node/ share.
  *
- * The modules in the subdirectories see only struct core (node/server/util/context.h). */
+ * The modules in the subdirectories see only struct core (node/runtime/context.h). */
 #ifndef KV_SERVER_CORE_INNER_H
 #define KV_SERVER_CORE_INNER_H
 
+#include "node/acl/denials.h"
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/audited.h"
 #include "node/commands/catalog.h"
 #include "node/commands/flushes.h"
@@ -15,6 +18,8 @@
 #include "node/engine/run/backups.h"
 #include "node/engine/shard.h"
 #include "node/engine/warm.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/latency_monitor.h"
 #include "node/monitoring/stages.h"
@@ -22,8 +27,6 @@
 #include "node/pubsub/pubsub.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/pubsub/tracking/tracking_remote.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/replication/bootstrap/roster.h"
 #include "node/replication/fanout.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/relay.h"
@@ -38,19 +41,16 @@
 #include "node/replication/readindex.h"
 #include "node/replication/repair/integrity.h"
 #include "node/replication/skew.h"
+#include "node/runtime/context.h"
+#include "node/runtime/counters.h"
+#include "node/runtime/errors.h"
+#include "node/runtime/logger.h"
+#include "node/runtime/sharding.h"
 #include "node/scripting/cache/scripts.h"
-#include "node/server/acl/denials.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
 #include "node/server/core.h"
 #include "node/server/core_reply.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/counters.h"
-#include "node/server/util/errors.h"
-#include "node/server/util/logger.h"
-#include "node/server/util/sharding.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "raft/link.h"
 #include "raft/peer.h"
 #include "storage/latency.h"

@@ -2,13 +2,13 @@
 
 #include <stdio.h>
 
+#include "node/acl/audit_log.h"
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/monitoring/page.h"
-#include "node/server/acl/audit_log.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

@@ -1,10 +1,10 @@
-/* where.h - decides where a command runs, from its traits (node/server/session/traits.h) and the current state. */
+/* where.h - decides where a command runs, from its traits (node/session/traits.h) and the current state. */
 #ifndef KV_SERVER_WHERE_H
 #define KV_SERVER_WHERE_H
 
 #include <stdbool.h>
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 
 enum where {
     /* On this node. */

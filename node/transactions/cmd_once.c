@@ -13,6 +13,7 @@
 
 #include <inttypes.h>
 
+#include "node/acl/login.h"
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
@@ -21,7 +22,6 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/slots/ownership_guard.h"
-#include "node/server/acl/login.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
 #include "storage/base/hash.h"

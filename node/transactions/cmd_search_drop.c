@@ -4,7 +4,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/search/search_open.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 #include "node/transactions/eval_job.h"
 
 static void open_and_lock(struct search *search, struct eval *part)

@@ -1,6 +1,7 @@
 /* cmd_txn.c - MULTI and what EXEC becomes. See txn.h. */
 #include "node/transactions/cmd_txn.h"
 
+#include "node/acl/login.h"
 #include "node/commands/access.h"
 #include "node/commands/cmd_monitor.h"
 #include "node/commands/command.h"
@@ -9,9 +10,8 @@
 #include "node/engine/jobs/uploads.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/traceparent.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/traceparent.h"
 #include "node/transactions/cmd_watch.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"

@@ -9,7 +9,7 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/store_past.h"
 

@@ -15,7 +15,7 @@
 #include "node/engine/slots/ownership_guard.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/key_samples.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/twopc/protocol/operation.h"
 #include "storage/base/check.h"

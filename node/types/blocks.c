@@ -1,8 +1,8 @@
 #include "node/types/blocks.h"
 
 #include "node/engine/gc/block_writer.h"
-#include "node/server/util/context.h"
-#include "node/server/util/counters.h"
+#include "node/runtime/context.h"
+#include "node/runtime/counters.h"
 #include "node/types/collection_raw.h"
 
 #define CACHE_SIZE (32u * MIB)

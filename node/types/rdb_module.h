@@ -2,7 +2,7 @@
 #ifndef KV_TYPES_RDB_MODULE_H
 #define KV_TYPES_RDB_MODULE_H
 
-#include "node/server/util/arena.h"
+#include "node/runtime/arena.h"
 #include "node/types/rdb_input.h"
 
 #define RDB_MODULE_NAME_SIZE 9u

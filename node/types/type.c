@@ -1,6 +1,6 @@
 #include "node/types/type.h"
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 
 /* clang-format off */
 const struct type type_table[KEY_TYPES] = {

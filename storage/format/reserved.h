@@ -62,7 +62,7 @@ static inline bool reserved_is_pin(struct slice key)
 /* kvctl keeps the state of a copy in ordinary keys with this prefix. They are neither evicted nor indexed. */
 #define RESERVED_IMPORT_PREFIX "kvctl-import:"
 
-/* Keys of users (node/server/acl/users.h) hold the hashes of passwords: no tool shows them. */
+/* Keys of users (node/acl/users.h) hold the hashes of passwords: no tool shows them. */
 #define RESERVED_USER RESERVED_PREFIX "user:"
 static inline bool reserved_is_user(struct slice key)
 {

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/replication/bootstrap/identity.h"
-#include "node/replication/bootstrap/roster.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "storage/ballot.h"
 #include "storage/hint.h"
 #include "storage/manifest.h"

@@ -2,7 +2,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node/replication/bootstrap/admission.h"
+#include "node/metadata/bootstrap/admission.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 

@@ -2,7 +2,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 #include "storage/base/check.h"
 
 static void check_option(const struct config *config, const struct config_option *option)

@@ -2,7 +2,7 @@
  * lies within the input. */
 #include <stddef.h>
 
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 #include "node/transactions/validation/floor.h"
 #include "node/transactions/validation/validated_keys.h"
 #include "storage/base/check.h"

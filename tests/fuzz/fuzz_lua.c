@@ -2,8 +2,8 @@
  * is one reply, the next script finds everything as it was, and all is freed even if the run is left in the middle. */
 #include <setjmp.h>
 
+#include "node/lua/script.h"
 #include "node/resp/resp.h"
-#include "node/scripting/lua/script.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -1,5 +1,5 @@
 /* fuzz_option_edits.c - any bytes as the file of configured options, and as its body. */
-#include "node/replication/bootstrap/sealed.h"
+#include "node/metadata/bootstrap/sealed.h"
 #include "node/sharding/global/option_edits.h"
 #include "storage/base/check.h"
 

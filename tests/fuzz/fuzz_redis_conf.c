@@ -2,7 +2,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node/server/config/redis_conf.h"
+#include "node/config/redis_conf.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 

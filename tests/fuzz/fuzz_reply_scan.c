@@ -2,7 +2,7 @@
  * cut, and merging any reply must give a well-formed one. */
 #include <stddef.h>
 
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 #include "node/sharding/router/merge.h"
 #include "storage/base/check.h"
 

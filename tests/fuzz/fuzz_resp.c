@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "node/server/session/preparse.h"
+#include "node/session/preparse.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"

@@ -1,6 +1,6 @@
 /* fuzz_users.c - any bytes as an aclfile, as the file `users`, and as the login that another node tells. Each user
  * that is taken is the same when its rules are read again, as other nodes do. */
-#include "node/replication/bootstrap/sealed.h"
+#include "node/metadata/bootstrap/sealed.h"
 #include "node/replication/forwarding/proxy.h"
 #include "tests/node/core_fixture.h"
 

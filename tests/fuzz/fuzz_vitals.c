@@ -3,14 +3,14 @@
  * behind its first byte as the field of that tag. Reports of script calls and of the workload are such bodies, too. The
  * bytes also serve as a shard's report of its search indexes. */
 #include "client/kvctl/ctl_top.h"
+#include "node/acl/users.h"
 #include "node/monitoring/doctor.h"
-#include "node/monitoring/search_view.h"
-#include "node/monitoring/shard_view.h"
-#include "node/server/util/sharding.h"
 #include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
+#include "node/monitoring/search_view.h"
+#include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
-#include "node/server/acl/users.h"
+#include "node/runtime/sharding.h"
 #include "node/server/core_inner.h"
 #include "tests/node/core_fixture.h"
 

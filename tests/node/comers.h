@@ -2,7 +2,7 @@
 #ifndef KV_TESTS_NODE_COMERS_H
 #define KV_TESTS_NODE_COMERS_H
 
-#include "node/replication/bootstrap/admission.h"
+#include "node/metadata/bootstrap/admission.h"
 #include "raft/replica_inner.h"
 #include "storage/damage.h"
 #include "tests/node/trio.h"

@@ -6,7 +6,7 @@
 #include <lualib.h>
 #include <stdio.h>
 
-#include "node/scripting/lua/sandbox.h"
+#include "node/lua/sandbox.h"
 #include "storage/base/mem.h"
 #include "tests/test.h"
 

@@ -6,8 +6,8 @@
 
 #include <stdio.h>
 
+#include "node/lua/script.h"
 #include "node/resp/resp.h"
-#include "node/scripting/lua/script.h"
 #include "storage/base/mem.h"
 #include "tests/test.h"
 

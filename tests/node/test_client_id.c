@@ -1,7 +1,7 @@
 /* Tests of client IDs. */
-#include "node/server/session/client_id.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/client_id.h"
+#include "node/session/sessions.h"
 #include "tests/test.h"
 
 #define NOW_MS 1800000000000u

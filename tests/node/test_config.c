@@ -1,9 +1,9 @@
 #include "tests/test.h"
 
-#include "node/server/config/config.h"
-#include "node/server/config/config_memory.h"
-#include "node/server/config/config_networks.h"
-#include "node/server/config/config_share.h"
+#include "node/config/config.h"
+#include "node/config/config_memory.h"
+#include "node/config/config_networks.h"
+#include "node/config/config_share.h"
 #include "storage/base/bytes.h"
 
 static char message[CONFIG_MESSAGE_SIZE];

@@ -1,4 +1,4 @@
-#include "node/server/util/glob.h"
+#include "node/runtime/glob.h"
 
 #include "storage/base/prng.h"
 #include "tests/test.h"

@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/server/config/config_memory.h"
+#include "node/config/config_memory.h"
 #include "node/server/host/host_io_threads.h"
 #include "node/server/host/host_memory.h"
 #include "node/server/host/host_process.h"

@@ -1,5 +1,5 @@
-/* Tests of node/replication/bootstrap/identity.c: whose directory it is, in all versions of the file. */
-#include "node/replication/bootstrap/identity.h"
+/* Tests of node/metadata/bootstrap/identity.c: whose directory it is, in all versions of the file. */
+#include "node/metadata/bootstrap/identity.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* Tests of key_samples.h: which keys a sample has, its bounds, and who may see it. */
 #include "node/monitoring/metrics/key_samples.h"
 
-#include "node/server/acl/login.h"
+#include "node/acl/login.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/replication/bootstrap/listed.h"
+#include "node/metadata/bootstrap/listed.h"
 #include "node/replication/log_backoff.h"
 
 static char message[512];

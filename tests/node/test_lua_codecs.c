@@ -1,6 +1,6 @@
 /* cjson, cmsgpack, struct and bit: their guards and bounds, and a sample of their results.
  * tests/compat/test_scripts_like_redis.py compares many more with Redis. */
-#include "node/scripting/lua/script_inner.h"
+#include "node/lua/script_inner.h"
 #include "tests/node/script_fixture.h"
 
 #define HEX                                                                                        \

@@ -1,6 +1,6 @@
 /* Tests of KV.MEMBER and KV.JOIN on three nodes: what is agreed comes true, and what is refused changes nothing. */
 #include "node/engine/cluster_version.h"
-#include "node/replication/bootstrap/removal.h"
+#include "node/metadata/bootstrap/removal.h"
 #include "node/replication/membership/conf_change.h"
 #include "tests/node/comers.h"
 

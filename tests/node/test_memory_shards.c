@@ -2,7 +2,7 @@
 #include "tests/node/trio.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 static struct trio trio;
 

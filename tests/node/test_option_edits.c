@@ -1,6 +1,6 @@
 /* An edited option replaces an older CONFIG SET at a restart, and nothing else does. */
-#include "node/replication/bootstrap/sealed.h"
-#include "node/server/config/config_memory.h"
+#include "node/config/config_memory.h"
+#include "node/metadata/bootstrap/sealed.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 

@@ -1,5 +1,5 @@
 /* Tests of clients that write before they read, or never read: what they get, and what they cost. */
-#include "node/server/session/output_limit.h"
+#include "node/session/output_limit.h"
 
 #include "tests/node/trio.h"
 

@@ -1,8 +1,8 @@
 /* Tests of the overview's flushes and search indexes, which merge the reports of several shards. */
+#include "node/metadata/map/shard_map.h"
 #include "node/monitoring/flush_list.h"
 #include "node/monitoring/search_view.h"
-#include "node/server/util/sharding.h"
-#include "node/sharding/map/shard_map.h"
+#include "node/runtime/sharding.h"
 #include "storage/base/json.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"

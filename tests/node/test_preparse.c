@@ -1,8 +1,8 @@
-/* Tests of node/server/session/preparse.c: what a worker has parsed is used where it fits, and changes no answer. */
+/* Tests of node/session/preparse.c: what a worker has parsed is used where it fits, and changes no answer. */
 #include "tests/test.h"
 
 #include "node/engine/session_head.h"
-#include "node/server/session/preparse.h"
+#include "node/session/preparse.h"
 #include "tests/node/core_fixture.h"
 
 #define PING "*1\r\n$4\r\nPING\r\n"

@@ -1,6 +1,6 @@
 /* The order in which sessions send their output, and the copies of urgent messages. */
 #include "node/pubsub/push.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "tests/test.h"
 
 static struct session *session_with(struct push *push, const char *released)

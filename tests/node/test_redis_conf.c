@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/server/config/redis_conf.h"
+#include "node/config/redis_conf.h"
 #include "storage/base/input.h"
 
 static char message[CONFIG_MESSAGE_SIZE];

@@ -1,4 +1,4 @@
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 
 #include "tests/test.h"
 

@@ -1,7 +1,7 @@
 /* Tests of restore.c and rescue.c: a new cluster from a backup, and from what one node has (F50). */
-#include "node/replication/bootstrap/restore.h"
+#include "node/metadata/bootstrap/restore.h"
 
-#include "node/replication/bootstrap/rescue.h"
+#include "node/metadata/bootstrap/rescue.h"
 #include "raft/replica.h"
 #include "storage/backup.h"
 #include "storage/base/hash.h"

@@ -1,7 +1,7 @@
 /* What scripts see in a box, that they change nothing of it, and the bounds of their work and memory. */
 #include <pthread.h>
 
-#include "node/scripting/lua/sandbox_heap.h"
+#include "node/lua/sandbox_heap.h"
 #include "storage/base/prng.h"
 #include "tests/node/sandbox_fixture.h"
 

@@ -1,4 +1,4 @@
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 
 #include "node/engine/session_head.h"
 #include "tests/test.h"

@@ -1,6 +1,6 @@
 /* Tests of the shard map's encoding and adoption, and of status reports. */
+#include "node/metadata/map/shard_store.h"
 #include "node/sharding/control/gossip.h"
-#include "node/sharding/map/shard_store.h"
 #include "storage/base/hash.h"
 #include "tests/test.h"
 

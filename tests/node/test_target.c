@@ -2,7 +2,7 @@
 
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/multi/txn.h"
 

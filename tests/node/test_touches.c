@@ -1,5 +1,5 @@
 /* Access tracking for eviction: the sketch, and the access reports between nodes. */
-#include "node/server/util/sketch.h"
+#include "node/runtime/sketch.h"
 #include "storage/base/hash.h"
 #include "tests/node/stage.h"
 

@@ -1,8 +1,8 @@
 /* Tests of user_cache.h. */
 #include <stdio.h>
 
+#include "node/acl/user_cache.h"
 #include "node/commands/catalog.h"
-#include "node/server/acl/user_cache.h"
 #include "tests/test.h"
 
 static struct catalog catalog;

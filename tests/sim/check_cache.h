@@ -14,8 +14,8 @@ struct check_cache_hits {
     uint64_t blocks;               /* node/engine/batch/block_cache.h */
     uint64_t chains;               /* node/pubsub/feeds/chains.h */
     uint64_t places;               /* node/engine/batch/places.h */
-    uint64_t scripts;              /* node/scripting/lua/script.h */
-    uint64_t users;                /* node/server/acl/user_cache.h */
+    uint64_t scripts;              /* node/lua/script.h */
+    uint64_t users;                /* node/acl/user_cache.h */
 };
 
 /* Returns the number of hits that this process has verified since the last call. */

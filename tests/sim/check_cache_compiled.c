@@ -2,8 +2,8 @@
  * check_cache.h. */
 #include "tests/sim/check_cache_inner.h"
 
-#include "node/scripting/lua/script_inner.h"
-#include "node/server/acl/user_cache.h"
+#include "node/acl/user_cache.h"
+#include "node/lua/script_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 

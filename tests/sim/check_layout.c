@@ -1,8 +1,8 @@
 #include "tests/sim/check_layout.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "raft/replica.h"
 #include "storage/format/element.h"
 #include "storage/store.h"

@@ -1,7 +1,7 @@
 #include "tests/sim/check_member.h"
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/roster.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "raft/guard.h"
 #include "raft/message.h"
 #include "raft/replica.h"

@@ -1,7 +1,7 @@
 /* check_member.h - what changes of the members promise.
  *
  * Committed configurations differ by one step each, and nobody acknowledges an entry of the log that changes the
- * members, or one behind it, before its file `members` has it (node/replication/bootstrap/roster.h). They are the same
+ * members, or one behind it, before its file `members` has it (node/metadata/bootstrap/roster.h). They are the same
  * everywhere, also on a node that has the entry in a base. */
 #ifndef KV_TESTS_SIM_CHECK_MEMBER_H
 #define KV_TESTS_SIM_CHECK_MEMBER_H

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/mem.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_fault.h"

@@ -1,7 +1,7 @@
 /* Commands whose clients have left while they wait or run in a shard (node/server/abandon.h). */
+#include "node/runtime/counters.h"
 #include "node/server/abandon.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/counters.h"
+#include "node/session/sessions.h"
 #include "tests/sim/scenario_twopc.h"
 #include "tests/sim/sim_handoff.h"
 

@@ -1,6 +1,6 @@
 /* The leader is lost while it builds blocks. */
-#include "node/server/util/context.h"
-#include "node/server/util/counters.h"
+#include "node/runtime/context.h"
+#include "node/runtime/counters.h"
 #include "storage/store.h"
 #include "tests/sim/check_elements.h"
 #include "tests/sim/scenario.h"

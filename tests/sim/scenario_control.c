@@ -1,6 +1,6 @@
 /* Scenarios of the control plane: operations and replicas under crashes. */
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "tests/sim/scenario_shard.h"
 

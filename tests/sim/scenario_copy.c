@@ -3,7 +3,7 @@
 #include "tests/sim/scenario.h"
 
 #include "node/replication/claim.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/replica.h"
 #include "storage/store.h"
 #include "tests/sim/sim_copy.h"

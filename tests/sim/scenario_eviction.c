@@ -5,7 +5,7 @@
 #include "tests/sim/scenario_shard.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define KEYS 250u
 #define BUDGET_KEYS 12u /* A key and its value have 10 bytes. */

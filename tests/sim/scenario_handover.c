@@ -1,8 +1,8 @@
 /* scenario_handover.c - how long a migration makes writers wait, and how it copes with slow or full shards. */
 #include "node/engine/shard.h"
 #include "node/engine/slots/migration_record.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
 #include "tests/sim/scenario_shard.h"
 #include "storage/store_disk.h"
 

@@ -1,6 +1,6 @@
 /* Members come and go while the worst happens: what was acknowledged stays, and who is no member elects nobody. */
-#include "node/replication/bootstrap/identity.h"
-#include "node/replication/bootstrap/removal.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/bootstrap/removal.h"
 #include "node/server/core_inner.h"
 #include "raft/guard.h"
 #include "raft/replica.h"

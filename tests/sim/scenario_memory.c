@@ -1,7 +1,7 @@
 /* Nodes with little memory. */
 #include "tests/sim/scenario.h"
 
-#include "node/server/config/config_memory.h"
+#include "node/config/config_memory.h"
 #include "storage/store_memory.h"
 
 TEST(memory, every_leader_respects_the_smallest_voter_while_it_is_down)

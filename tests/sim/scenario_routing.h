@@ -2,8 +2,8 @@
 #ifndef KV_TESTS_SIM_SCENARIO_ROUTING_H
 #define KV_TESTS_SIM_SCENARIO_ROUTING_H
 
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/router/router_inner.h"
 #include "tests/sim/sim.h"
 

@@ -1,10 +1,10 @@
 /* scenario_search.c - searches of a split database without locks (docs/internals/validated-reads.md). */
+#include "node/runtime/sharding.h"
 #include "node/search/indexer.h"
-#include "node/server/util/sharding.h"
 #include "node/sharding/router/router_inner.h"
 #include "tests/sim/scenario_twopc.h"
-#include "node/sharding/migration/migration_inner.h"
 #include "node/engine/slots/ownership_filter.h"
+#include "node/sharding/migration/migration_inner.h"
 
 #define DELAY_MS 100u
 #define SEARCH "FT.SEARCH i @g:{x} NOCONTENT"

@@ -1,7 +1,7 @@
 /* Forced removal of a shard at each stage of a migration. */
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "tests/sim/scenario_shard.h"
 

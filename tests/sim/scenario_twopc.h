@@ -6,8 +6,8 @@
 #define KV_TESTS_SIM_SCENARIO_TWOPC_H
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
 #include "storage/store.h"
 #include "tests/sim/scenario_shard.h"
 

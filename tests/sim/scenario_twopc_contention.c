@@ -1,6 +1,6 @@
 /* Cross-shard transactions that wait: whom they delay, and in which order they get their locks. */
 #include "node/replication/membership/member_reconcile.h"
-#include "node/server/session/sessions.h"
+#include "node/session/sessions.h"
 #include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_twopc.h"
 

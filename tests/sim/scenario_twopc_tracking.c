@@ -2,7 +2,7 @@
 #include "node/engine/ranges/query.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_routing.h"
 #include "tests/sim/scenario_twopc.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/server/core_inner.h"
 #include "raft/replica.h"
 #include "storage/base/check.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/replication/peering.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/handshake.h"
 #include "tests/sim/sim.h"
 

@@ -2,7 +2,7 @@
 #ifndef KV_TESTS_SIM_SIM_HASH_H
 #define KV_TESTS_SIM_SIM_HASH_H
 
-#include "node/server/session/password.h"
+#include "node/session/password.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hash.h"
 

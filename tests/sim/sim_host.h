@@ -6,7 +6,7 @@
 #define KV_TESTS_SIM_SIM_HOST_H
 
 #include "node/engine/memory/ceiling.h"
-#include "node/server/util/net.h"
+#include "node/runtime/net.h"
 #include "storage/base/bytes.h"
 
 struct sim;

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"

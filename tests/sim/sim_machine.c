@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/replication/bootstrap/admission.h"
-#include "node/replication/bootstrap/removal.h"
+#include "node/metadata/bootstrap/admission.h"
+#include "node/metadata/bootstrap/removal.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "node/replication/membership/addresses.h"
-#include "node/server/session/preparse.h"
+#include "node/session/preparse.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"

@@ -14,7 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/server/util/net.h"
+#include "node/runtime/net.h"
 #include "storage/base/bytes.h"
 
 #define SIM_NODES_MAX 9u

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/base/hash.h"
 #include "tests/sim/sim.h"
 

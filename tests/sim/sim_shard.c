@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "raft/replica.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim.h"

@@ -1,5 +1,5 @@
 /* Key files, and the keyring through crashes, corruption and a full disk. */
-#include "node/replication/bootstrap/encryption.h"
+#include "node/metadata/bootstrap/encryption.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/test.h"
 

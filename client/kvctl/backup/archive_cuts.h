@@ -1,4 +1,4 @@
-/* archive_cuts.h - the consistent cuts (node/sharding/map/cut.h) in the archive of a sharded cluster.
+/* archive_cuts.h - the consistent cuts (node/metadata/map/cut.h) in the archive of a sharded cluster.
  *
  * A cut is written once every shard can be restored to it. An object holds one archiver's consecutive cuts for up to a
  * minute, and the journal has the newest ones. A cut without shards means that there is none. */

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/sharding/map/cut.h"
+#include "node/metadata/map/cut.h"
 #include "storage/base/hash.h"
 #include "storage/format/record.h"
 

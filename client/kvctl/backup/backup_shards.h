@@ -1,12 +1,12 @@
 /* backup_shards.h - what a backup file of a sharded cluster has beyond shard 0's snapshot.
  *
- * Each shard has a snapshot, and the log from there to a consistent cut (node/sharding/map/cut.h). The cut, the
+ * Each shard has a snapshot, and the log from there to a consistent cut (node/metadata/map/cut.h). The cut, the
  * manifests and the logs are stored as files with reserved ids. A log is a series of {u64 state hash or 0, u32 size,
  * records}. */
 #ifndef KV_KVCTL_BACKUP_BACKUP_SHARDS_H
 #define KV_KVCTL_BACKUP_BACKUP_SHARDS_H
 
-#include "node/sharding/map/cut.h"
+#include "node/metadata/map/cut.h"
 #include "storage/backup.h"
 
 #define BACKUP_SHARDS_CUT 1u

@@ -7,7 +7,7 @@
 #ifndef KV_KVCTL_BACKUP_COMMIT_STEPS_H
 #define KV_KVCTL_BACKUP_COMMIT_STEPS_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/format/record.h"
 #include "storage/intent.h"
 

@@ -5,9 +5,9 @@
 
 #include "client/kvctl/backup/backup_shards.h"
 #include "client/kvctl/ctl.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/replication/bootstrap/roster.h"
-#include "node/server/acl/users.h"
+#include "node/acl/users.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "node/sharding/global/option_edits.h"
 #include "storage/backup.h"
 #include "storage/ballot.h"

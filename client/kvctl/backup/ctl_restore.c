@@ -13,7 +13,7 @@
 #include "client/kvctl/backup/restore_node.h"
 #include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/timestamp.h"
-#include "node/replication/bootstrap/encryption.h"
+#include "node/metadata/bootstrap/encryption.h"
 #include "storage/base/mem.h"
 #include "storage/intent.h"
 

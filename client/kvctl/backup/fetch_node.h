@@ -8,7 +8,7 @@
 #define KV_KVCTL_BACKUP_FETCH_NODE_H
 
 #include "client/kvctl/ctl.h"
-#include "node/sharding/map/cut.h"
+#include "node/metadata/map/cut.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
 

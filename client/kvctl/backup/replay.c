@@ -11,7 +11,7 @@
 #include "client/kvctl/ctl_files.h"
 #include "client/kvctl/ctl_util.h"
 #include "client/kvctl/timestamp.h"
-#include "node/replication/bootstrap/restore.h"
+#include "node/metadata/bootstrap/restore.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 #include "storage/store_space.h"

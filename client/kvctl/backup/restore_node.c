@@ -6,9 +6,9 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/replay.h"
-#include "node/replication/bootstrap/encryption.h"
-#include "node/replication/bootstrap/restore.h"
-#include "node/sharding/map/shard_store.h"
+#include "node/metadata/bootstrap/encryption.h"
+#include "node/metadata/bootstrap/restore.h"
+#include "node/metadata/map/shard_store.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

@@ -6,7 +6,7 @@
 #define KV_KVCTL_BACKUP_RESTORE_NODE_H
 
 #include "client/kvctl/backup/source_set.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 
 struct restore_node {
     struct ctl_files *files;     /* The new data directory. */

@@ -6,7 +6,7 @@
 
 #include "client/kvctl/backup/temporary_file.h"
 #include "client/kvctl/ctl.h"
-#include "node/sharding/map/cut.h"
+#include "node/metadata/map/cut.h"
 #include "storage/manifest.h"
 
 /* Where a restore stops. Zero-initialized: at the newest state. */

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/replication/bootstrap/restore.h"
+#include "node/metadata/bootstrap/restore.h"
 
 #define STORE_PREFIX "kvctl-replay-"
 #define STORE_TEMPLATE STORE_PREFIX "XXXXXX"

@@ -8,7 +8,7 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_util.h"
 #include "node/engine/memory/budget.h"
-#include "node/sharding/map/cut.h"
+#include "node/metadata/map/cut.h"
 #include "storage/base/mem.h"
 
 #define ERROR_DIVISOR                                                                              \

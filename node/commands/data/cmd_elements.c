@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "node/engine/shard.h"
-#include "node/server/util/glob.h"
+#include "node/runtime/glob.h"
 #include "node/types/names.h"
 #include "node/types/score.h"
 #include "node/types/type.h"

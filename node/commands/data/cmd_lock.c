@@ -11,7 +11,7 @@
 #include "node/engine/kvlock.h"
 #include "node/engine/pins.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define WAIT_MS_MAX (24ull * 3600 * 1000)
 #define FENCE_MAX (1ull << 52) /* Tokens stay exact in clients whose numbers are doubles. */

@@ -7,7 +7,7 @@
 #include "node/search/search_open.h"
 #include "node/search/search_page.h"
 #include "node/search/search_result.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 #include "storage/base/hash.h"
 
 /* ---- a database in one shard ----------------------------------------------------------------- */

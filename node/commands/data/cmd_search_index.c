@@ -8,7 +8,7 @@
 #include "node/engine/shard.h"
 #include "node/search/search_alias.h"
 #include "node/search/search_open.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 
 #define INDEXES_MAX 512u /* Of one database. Each write compares its key with their prefixes. */
 

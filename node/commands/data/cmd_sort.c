@@ -2,7 +2,7 @@
 #include <math.h>
 
 #include "node/commands/access.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/types/collection.h"
 #include "node/types/score.h"
 #include "node/types/type.h"

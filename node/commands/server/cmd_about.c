@@ -1,6 +1,6 @@
 /* cmd_about.c - LOLWUT and MODULE LIST: what this server consists of. */
+#include "node/config/version.h"
 #include "node/engine/eval.h"
-#include "node/server/config/version.h"
 
 void cmd_lolwut(struct eval *eval)
 {

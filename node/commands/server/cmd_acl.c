@@ -4,13 +4,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define GENPASS_BITS_MAX 4096
 #define SHOWN(text) (int)((text).size < 64 ? (text).size : 64), (const char *)(text).data

@@ -1,4 +1,6 @@
 /* cmd_acl_change.c - ACL SETUSER, DELUSER, LOAD and SAVE. See cmd_acl.h. */
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/commands/barrier.h"
 #include "node/commands/command.h"
@@ -6,9 +8,7 @@
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
 

@@ -1,13 +1,13 @@
 /* cmd_auth.c - AUTH, and the authentication in HELLO. */
+#include "node/acl/audit_log.h"
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/commands/authenticate.h"
 #include "node/commands/barrier.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/engine/eval.h"
-#include "node/server/acl/audit_log.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/transactions/multi/txn.h"
 
 static bool retry_later(struct eval *eval)

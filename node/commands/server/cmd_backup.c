@@ -2,15 +2,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/acl/login.h"
 #include "node/commands/server/shard_backup.h"
 #include "node/engine/eval.h"
 #include "node/engine/run/backups.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/slot_owners.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/repair/loss.h"
-#include "node/server/acl/login.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 /* The newest entry that the leader has applied. As a linearizable read: everything that was acknowledged before this
  * command came is in the log up to there. */

@@ -7,7 +7,7 @@
 #include "node/engine/shard.h"
 #include "node/replication/repair/audit.h"
 #include "node/replication/repair/integrity.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 static const char *result_of(const struct audit_round *round)
 {

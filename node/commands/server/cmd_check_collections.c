@@ -6,7 +6,7 @@
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 #include "node/types/consistency.h"
 #include "node/types/type.h"
 #include "storage/prewrite.h"

@@ -1,6 +1,7 @@
 /* cmd_client.c - CLIENT: the subcommands for a client's own connection. */
 #include <inttypes.h>
 
+#include "node/acl/login.h"
 #include "node/commands/cmd_client_info.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/engine/eval.h"
@@ -9,11 +10,10 @@
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/client_id.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/traceparent.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/client_id.h"
+#include "node/session/sessions.h"
+#include "node/session/traceparent.h"
 #include "node/sharding/bus/channel.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"

@@ -1,6 +1,8 @@
 /* cmd_client_peers.c - CLIENT LIST, KILL and UNBLOCK, which act on the connections of all nodes. */
 #include "node/commands/server/cmd_client_peers.h"
 
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/cmd_client_info.h"
 #include "node/commands/server/cmd_discovery.h"
 #include "node/engine/blocking.h"
@@ -8,11 +10,9 @@
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/session/client_id.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/client_id.h"
+#include "node/session/sessions.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_pin.h"
 

@@ -8,8 +8,8 @@
 #include "node/commands/subcommand.h"
 #include "node/commands/syntax.h"
 #include "node/engine/eval.h"
-#include "node/server/util/context.h"
-#include "node/server/util/glob.h"
+#include "node/runtime/context.h"
+#include "node/runtime/glob.h"
 #include "storage/base/check.h"
 
 #define WORDS_MAX 9u

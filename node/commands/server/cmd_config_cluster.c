@@ -12,8 +12,8 @@
 #include "node/engine/shard.h"
 #include "node/replication/fanout.h"
 #include "node/replication/leader.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "node/sharding/global/global_options.h"
 #include "node/transactions/multi/txn.h"
 

@@ -2,9 +2,9 @@
 
 #include <stdio.h>
 
+#include "node/config/config.h"
 #include "node/engine/cluster_options.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 static const struct {
     const char *name;

@@ -1,18 +1,18 @@
 /* cmd_connection.c - commands about the connection itself; answered by the node that the client talks to. */
 #include <inttypes.h>
 
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/server/cmd_discovery.h"
+#include "node/config/version.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
 #include "node/pubsub/push.h"
 #include "node/replication/role.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/version.h"
-#include "node/server/session/traceparent.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/traceparent.h"
 #include "node/transactions/multi/txn.h"
 
 void cmd_ping(struct eval *eval)

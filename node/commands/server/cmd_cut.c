@@ -4,9 +4,9 @@
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "storage/base/hash.h"
 
 static void put_report(struct eval *eval, struct cut_round_report report)

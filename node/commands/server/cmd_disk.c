@@ -4,8 +4,8 @@
 
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
 #include "storage/store_space.h"
 
 static const char *state_name(enum store_file_state state)

@@ -1,6 +1,7 @@
 /* cmd_doctor.c - KV.DOCTOR: the findings of this node and of the members that it hears from. */
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/doctor_zones.h"
@@ -9,9 +10,8 @@
 #include "node/monitoring/readiness.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/undo_status.h"
-#include "node/replication/bootstrap/identity.h"
 #include "node/replication/membership/member_shards.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
 #include "node/sharding/global/option_overrides.h"

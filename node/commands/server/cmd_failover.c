@@ -1,9 +1,9 @@
 /* cmd_failover.c - FAILOVER: a leadership transfer in Redis' syntax. It loses no write, even with FORCE. */
+#include "node/config/config.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
 #include "node/replication/leader.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 struct failover {
     const struct slice *host; /* NULL: TO was not given. */

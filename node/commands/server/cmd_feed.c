@@ -10,7 +10,7 @@
 #include "node/pubsub/feeds/feed.h"
 #include "node/pubsub/feeds/token.h"
 #include "node/replication/readindex.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/mem.h"
 
 struct request {

@@ -3,20 +3,20 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/acl/audit_log.h"
 #include "node/commands/audited.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "node/monitoring/metrics/status.h"
-#include "node/replication/bootstrap/roster.h"
 #include "node/replication/claim.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/membership/addresses.h"
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
-#include "node/server/acl/audit_log.h"
-#include "node/server/session/session.h"
-#include "node/server/session/session_route.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
+#include "node/session/session_route.h"
 #include "raft/guard.h"
 #include "storage/base/hash.h"
 

@@ -5,9 +5,9 @@
 #include "node/commands/server/cmd_client_peers.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/within.h"
+#include "node/runtime/context.h"
 #include "node/scripting/cmd_script.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/session/sessions.h"
 #include "node/transactions/multi/txn.h"
 
 static void pause_here(struct core *core, uint64_t ms, bool is_all)

@@ -4,9 +4,9 @@
  * mode without persistence deletes its data when it stops, unless a client has saved it. */
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/session/session.h"
 #include "storage/store_space.h"
 
 static bool try_save(const struct net *net, char *message)

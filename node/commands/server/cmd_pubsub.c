@@ -7,7 +7,7 @@
 #include "node/engine/shard.h"
 #include "node/pubsub/pubsub.h"
 #include "node/resp/slot.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/transactions/multi/txn.h"
 
 #define SLICE_COUNT 2048u /* subscriptions that one command changes per iteration */

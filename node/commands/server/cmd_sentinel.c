@@ -9,10 +9,10 @@
 #include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/pubsub/pubsub.h"
-#include "node/replication/bootstrap/identity.h"
 #include "node/replication/leader.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 static bool place_of_leader(const struct core *core, struct advertise advertise,
                             struct cmd_node *place)

@@ -3,8 +3,8 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/replication/role.h"
+#include "node/runtime/context.h"
 #include "node/server/discovery/advertise.h"
-#include "node/server/util/context.h"
 #include "node/sharding/bus/topology.h"
 
 /* ---- INFO ------------------------------------------------------------------------------------------------- */

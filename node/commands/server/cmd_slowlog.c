@@ -2,7 +2,7 @@
 #include "node/engine/eval.h"
 #include "node/monitoring/finding.h"
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 
 #define ENTRIES_DEFAULT 10

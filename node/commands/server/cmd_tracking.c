@@ -1,4 +1,5 @@
 /* cmd_tracking.c - CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
+#include "node/acl/login.h"
 #include "node/commands/cmd_tracking.h"
 #include "node/commands/server/cmd_client_peers.h"
 #include "node/commands/within.h"
@@ -6,10 +7,9 @@
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/pubsub/tracking/tracking_remote.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/client_id.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/client_id.h"
+#include "node/session/sessions.h"
 #include "node/sharding/router/router.h"
 #include "node/transactions/multi/txn.h"
 

@@ -2,7 +2,7 @@
  * disk, so that WAIT promises here what WAITAOF does in Redis. */
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 /* Other members whose disks have everything up to @index. */
 static int64_t count_of(const struct eval *eval, uint64_t index)

@@ -1,10 +1,10 @@
 #include "node/commands/server/cut_round.h"
 
+#include "node/metadata/map/shard_loss.h"
 #include "node/resp/resp.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
-#include "node/sharding/map/shard_loss.h"
 #include "storage/base/hash.h"
 
 #define TIMEOUT_MS 3000u

@@ -1,4 +1,4 @@
-/* cut_round.h - takes a consistent cut (node/sharding/map/cut.h) in up to four requests to the leader of each shard.
+/* cut_round.h - takes a consistent cut (node/metadata/map/cut.h) in up to four requests to the leader of each shard.
  *
  *   PROBE    a linearizable read of the term, the applied index and the owned slots
  *   HOLD     the leader stops proposing entries, and returns its last index
@@ -10,8 +10,8 @@
 #ifndef KV_COMMANDS_SERVER_CUT_ROUND_H
 #define KV_COMMANDS_SERVER_CUT_ROUND_H
 
+#include "node/metadata/map/cut.h"
 #include "node/sharding/bus/rpc.h"
-#include "node/sharding/map/cut.h"
 
 #define CUT_ROUND_PROBE_COMMAND "\r\ncutprobe"
 #define CUT_ROUND_HOLD_COMMAND "\r\ncuthold"

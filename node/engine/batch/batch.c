@@ -1,7 +1,7 @@
 #include "node/engine/batch/batch.h"
 
 #include "node/engine/batch/recent_keys.h"
-#include "node/server/util/arena.h"
+#include "node/runtime/arena.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"

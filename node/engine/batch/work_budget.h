@@ -14,7 +14,7 @@
  * that exceeds one fails with TOOBIG. The commands of a transaction or script share these budgets.
  *
  * A constant X_PER_Y converts: that many X cost one Y. A step is one step of pattern matching
- * (node/server/util/glob.h). Change feeds and tracking keep their own counters, whose unit is the processing of one
+ * (node/runtime/glob.h). Change feeds and tracking keep their own counters, whose unit is the processing of one
  * effect. */
 #ifndef KV_ENGINE_BATCH_WORK_BUDGET_H
 #define KV_ENGINE_BATCH_WORK_BUDGET_H

@@ -9,7 +9,7 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 #include "node/resp/slot_rules.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/store_changes.h"
 
 #define SLICE_ROUNDS 64u /* Calls of victims_choose() per slice. */

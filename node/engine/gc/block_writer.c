@@ -5,7 +5,7 @@
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 

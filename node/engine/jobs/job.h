@@ -25,7 +25,7 @@
 #ifndef KV_ENGINE_JOBS_JOB_H
 #define KV_ENGINE_JOBS_JOB_H
 
-#include "node/server/util/arena.h"
+#include "node/runtime/arena.h"
 #include "storage/base/list.h"
 #include "storage/format/element.h"
 #include "storage/format/moment.h"

@@ -5,8 +5,8 @@
 #include "node/engine/locks/lock_queue.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
-#include "node/server/session/user.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/user.h"
 #include "storage/base/hash.h"
 #include "node/engine/jobs/job_snapshot.h"
 

@@ -5,8 +5,8 @@
 #include "node/engine/blocking.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "storage/store_disk.h"
 
 /* A slice ends with the first command that takes it past its budget, or within a command at this many budgets. */

@@ -3,7 +3,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define MEMORY_MAX (1024u * MIB)
 #define STACK_ARENA_SIZE 3072u   /* Stack arena; most tasks allocate nothing else. */

@@ -6,7 +6,7 @@
 
 #include "node/engine/jobs/task.h"
 #include "node/engine/memory/conversion.h"
-#include "node/server/util/arena.h"
+#include "node/runtime/arena.h"
 
 enum task_end {
     TASK_DONE,

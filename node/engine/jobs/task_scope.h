@@ -1,7 +1,7 @@
 /* task_scope.h - lets a task read many keys with the memory of one.
  *
  * The end of a scope frees all task memory that was allocated within it, and closes the collections that were opened.
- * Results go into a buffer from before the scope, or into an attached arena (node/server/util/arena.h). Within a scope,
+ * Results go into a buffer from before the scope, or into an attached arena (node/runtime/arena.h). Within a scope,
  * a task may pause or end, but must not change a collection. */
 #ifndef KV_ENGINE_JOBS_TASK_SCOPE_H
 #define KV_ENGINE_JOBS_TASK_SCOPE_H

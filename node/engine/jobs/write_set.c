@@ -7,7 +7,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/locks/lock_queue.h"
 #include "node/engine/view.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "storage/base/mem.h"
 
 /* Memory per effect beyond its bytes: its node in the view, its rank (order.h) and the lock of its key. */

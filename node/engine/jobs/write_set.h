@@ -16,12 +16,12 @@
 #ifndef KV_ENGINE_JOBS_WRITE_SET_H
 #define KV_ENGINE_JOBS_WRITE_SET_H
 
+#include "node/config/config.h"
 #include "node/engine/batch/batch.h"
 #include "node/engine/eval.h"
 #include "node/engine/memory/growth.h"
 #include "node/engine/order.h"
-#include "node/server/config/config.h"
-#include "node/server/util/arena.h"
+#include "node/runtime/arena.h"
 #include "storage/index/keydir.h"
 #include "storage/intent.h"
 

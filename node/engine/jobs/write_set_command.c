@@ -2,7 +2,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define WRITE_SETS_MAX (JOBS_MAX - 2) /* The other jobs are left to collection commands. */
 

@@ -7,7 +7,7 @@
 #include "node/engine/locks/lock_queue.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "storage/store_disk.h"
 
 #define EFFECTS_OFFSET (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE)

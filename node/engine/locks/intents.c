@@ -3,7 +3,7 @@
 #include "node/engine/cluster_version.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/store_disk.h"
 
 static bool has_bit(uint32_t databases, uint32_t database)

@@ -18,7 +18,7 @@
 #ifndef KV_ENGINE_LOCKS_LOCK_MANAGER_H
 #define KV_ENGINE_LOCKS_LOCK_MANAGER_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/format/moment.h"
 
 struct eval;

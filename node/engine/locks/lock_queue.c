@@ -3,8 +3,8 @@
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/locks/lock_inner.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
-#include "node/server/util/counters.h"
+#include "node/runtime/context.h"
+#include "node/runtime/counters.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 

@@ -3,12 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/config/config_shards.h"
+#include "node/config/config_share.h"
 #include "node/engine/shard.h"
-#include "node/server/config/config_shards.h"
-#include "node/server/config/config_share.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
-#include "node/server/util/net.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/runtime/net.h"
 #include "storage/store_snapshot.h"
 
 #define BEHIND_MS 1000u /* A replica that applies older entries is catching up. */

@@ -13,8 +13,8 @@
 #ifndef KV_ENGINE_MEMORY_CEILING_H
 #define KV_ENGINE_MEMORY_CEILING_H
 
-#include "node/server/config/config.h"
-#include "node/sharding/map/shard_map.h"
+#include "node/config/config.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/store_memory.h"
 
 struct core;

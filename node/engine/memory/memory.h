@@ -7,9 +7,9 @@
 #ifndef KV_ENGINE_MEMORY_MEMORY_H
 #define KV_ENGINE_MEMORY_MEMORY_H
 
+#include "node/config/config_memory.h"
 #include "node/engine/batch/fetch.h"
 #include "node/engine/memory/conversion.h"
-#include "node/server/config/config_memory.h"
 #include "raft/peer.h"
 #include "storage/store_memory.h"
 

@@ -6,8 +6,8 @@
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/memory/memory_inner.h"
 #include "node/engine/shard.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/net.h"
+#include "node/runtime/net.h"
+#include "node/session/sessions.h"
 #include "storage/base/check.h"
 
 /* ---- promises of index memory ---------------------------------------------------------------- */

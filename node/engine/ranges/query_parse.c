@@ -1,9 +1,9 @@
 /* query_parse.c - reads the arguments of queries. */
 #include "node/engine/ranges/query_inner.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
-#include "node/server/util/glob.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/glob.h"
+#include "node/runtime/sharding.h"
+#include "node/session/session.h"
 
 static bool read_at(struct eval *eval, uint32_t at, struct query_options *options)
 {

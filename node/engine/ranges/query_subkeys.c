@@ -6,7 +6,7 @@
  * The blocks and masks of a list or stream (storage/format/block.h) are read in the same way, at the same revision. */
 #include "node/engine/ranges/query_inner.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/types/type.h"
 
 /* An iterator over the collection or over its delta. */

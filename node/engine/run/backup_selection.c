@@ -3,8 +3,8 @@
 #include "node/engine/batch/fetch.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
 
 #define PAGE_SIZE_SOFT (1u * MIB) /* The last value may exceed it. */
 #define PAGE_MS 200u        /* A page is returned after this time, so that no request times out. */

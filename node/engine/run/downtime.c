@@ -6,8 +6,8 @@
 #include "node/engine/once_timed.h"
 #include "node/engine/pins.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "storage/base/mem.h"
 #include "storage/offsets.h"
 

@@ -8,7 +8,7 @@
 #ifndef KV_ENGINE_SLOTS_MIGRATION_RECORD_H
 #define KV_ENGINE_SLOTS_MIGRATION_RECORD_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/format/moment.h"
 #include "storage/format/reserved.h"
 

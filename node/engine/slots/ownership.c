@@ -5,9 +5,9 @@
 #include "node/engine/databases.h"
 #include "node/engine/kvlock.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/runtime/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

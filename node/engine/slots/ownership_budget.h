@@ -9,7 +9,7 @@
 #define KV_ENGINE_SLOTS_OWNERSHIP_BUDGET_H
 
 #include "node/engine/memory/budget.h"
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 /* One shard's part of a database. All zero if it shares no budget, or has not reported. */
 struct ownership_usage {

@@ -2,7 +2,7 @@
 #include "node/engine/slots/migration_record.h"
 #include "node/engine/slots/ownership_inner.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 
 /* The records change rarely, and counting their slots is slow. Each is verified in one of this many iterations. */

@@ -2,7 +2,7 @@
 
 #include "node/engine/eval.h"
 #include "node/engine/slots/ownership_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define SAMPLE_COUNT 1024u
 #define FLOOR_ORDINAL 0xFF00u /* After all effects of an entry. */

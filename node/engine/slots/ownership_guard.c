@@ -8,8 +8,8 @@
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/engine/slots/ownership_inner.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "storage/store_past.h"
 
 #define SAMPLE_INTERVAL 61u /* A prime, so that it does not follow a client's pattern. */

@@ -6,7 +6,7 @@
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_budget.h"
 #include "node/engine/slots/ownership_filter.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 
 enum ownership_hold { OWNERSHIP_OPEN, OWNERSHIP_THROTTLED, OWNERSHIP_PAUSED };
 

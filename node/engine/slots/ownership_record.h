@@ -13,7 +13,7 @@
 #ifndef KV_ENGINE_SLOTS_OWNERSHIP_RECORD_H
 #define KV_ENGINE_SLOTS_OWNERSHIP_RECORD_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/format/reserved.h"
 
 #define OWNERSHIP_PREFIX RESERVED_PREFIX "slots:"

@@ -1,6 +1,6 @@
 #include "node/engine/slots/slot_owners.h"
 
-#include "node/sharding/map/shard_store.h"
+#include "node/metadata/map/shard_store.h"
 #include "storage/base/mem.h"
 #include "storage/store.h"
 

@@ -3,11 +3,11 @@
 
 #include <inttypes.h>
 
+#include "node/config/config.h"
 #include "node/engine/eval.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/latency_monitor.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define GRAPH_COLUMNS 80u
 #define GRAPH_ROWS 4u

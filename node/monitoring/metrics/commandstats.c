@@ -6,13 +6,13 @@
 #include "node/commands/command.h"
 #include "node/commands/flushes.h"
 #include "node/commands/subcommand.h"
+#include "node/config/config.h"
 #include "node/engine/eval.h"
 #include "node/engine/slots/ownership.h"
 #include "node/monitoring/metrics/key_samples.h"
 #include "node/monitoring/metrics/latency_monitor.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/context.h"
+#include "node/runtime/reply_scan.h"
 #include "storage/base/mem.h"
 
 #define LONG_CALL_NS 500000u /* Longer calls may have been descheduled; that time is subtracted. */

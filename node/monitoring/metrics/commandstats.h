@@ -15,8 +15,8 @@
 #include <stdint.h>
 
 #include "node/monitoring/metrics/slowlog.h"
-#include "node/server/session/session.h"
-#include "node/server/session/traits.h"
+#include "node/session/session.h"
+#include "node/session/traits.h"
 #include "storage/base/histogram.h"
 
 #define COMMANDSTATS_INTERVAL 64u      /* one in this many calls of a fast command is timed */

@@ -1,6 +1,6 @@
 /* commandstats_tally.c - the nested commands of a job. See commandstats.h. */
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 struct tally_row {
     uint32_t row;

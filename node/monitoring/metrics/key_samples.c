@@ -5,8 +5,8 @@
 #include "node/commands/getkeys.h"
 #include "node/engine/eval.h"
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/server/util/context.h"
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/context.h"
+#include "node/runtime/reply_scan.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 

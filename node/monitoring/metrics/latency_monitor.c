@@ -3,7 +3,7 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/stalls.h"
 #include "node/replication/leader.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 #include "storage/store_disk.h"
 

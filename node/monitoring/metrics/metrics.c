@@ -3,10 +3,10 @@
 
 #include <inttypes.h>
 
+#include "node/config/config.h"
 #include "node/monitoring/metrics/shard_sums.h"
 #include "node/replication/repair/repair_records.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 /* Appends @value in decimal, with the last @fraction digits after the decimal point. */
 static void put_number(struct buf *out, uint64_t value, uint32_t fraction)

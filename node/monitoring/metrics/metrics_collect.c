@@ -1,6 +1,8 @@
 /* metrics_collect.c - computes the metrics that are not plain fields of struct core. */
 #include <stdio.h>
 
+#include "node/acl/users.h"
+#include "node/config/exposure.h"
 #include "node/engine/blocking.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
@@ -20,11 +22,9 @@
 #include "node/replication/repair/loss.h"
 #include "node/replication/repair/repair_records.h"
 #include "node/replication/role.h"
+#include "node/runtime/context.h"
 #include "node/scripting/cache/scripts.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/exposure.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/session/sessions.h"
 #include "node/transactions/multi/txn.h"
 #include "raft/lease.h"
 #include "storage/base/mem.h"

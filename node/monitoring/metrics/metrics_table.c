@@ -2,6 +2,10 @@
 #include <inttypes.h>
 #include <stddef.h>
 
+#include "node/acl/denials.h"
+#include "node/acl/login.h"
+#include "node/acl/users.h"
+#include "node/config/version.h"
 #include "node/engine/blocking.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/cmd_latency.h"
@@ -17,13 +21,9 @@
 #include "node/replication/repair/integrity.h"
 #include "node/replication/role.h"
 #include "node/replication/skew.h"
-#include "node/server/acl/denials.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/version.h"
-#include "node/server/session/password.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/password.h"
+#include "node/session/sessions.h"
 
 /* Rows are macro calls so that clang-format packs their fields into few lines. */
 #define GAUGE(...) .type = METRIC_GAUGE, __VA_ARGS__

@@ -5,8 +5,8 @@
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/stages.h"
 #include "node/monitoring/vitals.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

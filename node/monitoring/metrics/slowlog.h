@@ -2,7 +2,7 @@
  * slowlog-log-slower-than. An entry keeps at most 32 arguments and 128 bytes per argument.
  *
  * A node logs the commands that it executed, and the commands of its own clients that the leader executed. The
- * client's node appends its threshold and the client's identity to the login frame (node/server/acl/login.h), and the
+ * client's node appends its threshold and the client's identity to the login frame (node/acl/login.h), and the
  * leader sends slow entries back:
  *
  *   FORWARD_LOGIN  ...  u64 slowlog-log-slower-than   u32 size, the client's name   u32 size, its traceparent

@@ -3,7 +3,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
+#include "node/config/exposure.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/metrics.h"
@@ -14,10 +17,7 @@
 #include "node/monitoring/vitals.h"
 #include "node/replication/outage.h"
 #include "node/replication/repair/repair_records.h"
-#include "node/server/acl/login.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/exposure.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 static const char *role_of(const struct core *core)
 {

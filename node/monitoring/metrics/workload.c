@@ -8,7 +8,7 @@
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/large_keys.h"
 #include "node/monitoring/shard_view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/bus.h"
 #include "node/sharding/bus/report.h"
 #include "node/types/type.h"

@@ -3,7 +3,7 @@
 #include "node/engine/shard.h"
 #include "node/pubsub/feeds/chunk_view.h"
 #include "node/pubsub/feeds/feed.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/types/bitmap.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

@@ -3,7 +3,7 @@
 #include "node/pubsub/feeds/chains.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/resp/resp.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/types/type.h"
 #include "storage/format/long_name.h"
 

@@ -1,10 +1,10 @@
 /* feed.c - manages all change feeds: matches changes to feeds, schedules the feeds, and sends progress marks. */
 #include "node/pubsub/feeds/feed_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/prewrite.h"

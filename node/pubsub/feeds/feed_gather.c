@@ -8,10 +8,10 @@
  * All feeds together may gather `output-limit` bytes, and one feed at a time may exceed that. Other feeds with a long
  * message discard it and wait for their turn. Messages are deferred only while half of the limit is free. Whatever a
  * feed could not keep, it reads from the log again. */
+#include "node/config/config.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/feeds/feed_inner.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/prewrite.h"
 
 #define DEFERRED_HEADER_SIZE (20u + sizeof(struct commit))

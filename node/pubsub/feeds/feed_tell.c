@@ -1,6 +1,6 @@
 /* feed_tell.c - reads the log for one feed and encodes the matching events as messages. */
 #include "node/pubsub/feeds/feed_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/prewrite.h"
 
 #define WAY_STEPS_MAX                                                                              \

@@ -4,7 +4,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/resp/resp.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/mem.h"
 
 #define RUN_SIZE 3u

@@ -12,7 +12,7 @@
 #ifndef KV_PUBSUB_FEEDS_TOKEN_H
 #define KV_PUBSUB_FEEDS_TOKEN_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 #define TOKEN_INVALID_TEXT "ERR the revision token is malformed, or belongs to another database"
 #define TOKEN_COMPACTED_TEXT "the revision is no longer retained: read the keys again"

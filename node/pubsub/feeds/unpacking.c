@@ -2,7 +2,7 @@
 
 #include "node/engine/batch/fetch.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 enum err unpacking_value(struct core *core, struct unpacking *unpacking,
                          const struct effect *effect, uint64_t revision, struct slice *value,

@@ -5,11 +5,11 @@
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/pubsub/tracking/tracking_remote.h"
-#include "node/server/session/client_id.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/user.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/client_id.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
 #include "storage/base/mem.h"
 
 /* One work unit is the cost of examining one effect. */

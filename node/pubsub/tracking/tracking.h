@@ -20,9 +20,9 @@
 #define KV_PUBSUB_TRACKING_TRACKING_H
 
 #include "node/pubsub/span.h"
-#include "node/server/session/reply_holds.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/reply_holds.h"
+#include "node/session/sessions.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
 #include "storage/base/list.h"

@@ -3,9 +3,9 @@
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/replication/readindex.h"
-#include "node/server/session/session.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 
 bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool is_write,
                           uint64_t open_batch)

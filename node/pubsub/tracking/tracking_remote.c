@@ -1,9 +1,9 @@
 #include "node/pubsub/tracking/tracking_remote.h"
 
+#include "node/acl/login.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 

@@ -1,6 +1,6 @@
 /* tracking_table.c - the table of tracked reads, indexed by key, by key and client, by client, and by age. */
 #include "node/pubsub/tracking/tracking_inner.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 

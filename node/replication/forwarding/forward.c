@@ -2,15 +2,15 @@
 
 #include <inttypes.h>
 
+#include "node/acl/login.h"
 #include "node/engine/shard.h"
 #include "node/replication/forwarding/relay.h"
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/reply_holds.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/traits.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/reply_holds.h"
+#include "node/session/sessions.h"
+#include "node/session/traits.h"
 #include "storage/base/check.h"
 
 #define RETRY_MS 10u

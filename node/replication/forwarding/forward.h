@@ -8,12 +8,12 @@
  *
  * The origin numbers a session's requests from 0 within an epoch; the leader answers in order. Status 1 says that the
  * request was not executed, and so were none behind it of that epoch: the origin begins a new epoch and sends them
- * again, in order, to whoever leads then. Answers to an old epoch are ignored. node/server/session/pending.h says what
+ * again, in order, to whoever leads then. Answers to an old epoch are ignored. node/session/pending.h says what
  * happens when a connection breaks. */
 #ifndef KV_REPLICATION_FORWARDING_FORWARD_H
 #define KV_REPLICATION_FORWARDING_FORWARD_H
 
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "raft/peer.h"
 #include "storage/base/list.h"
 

@@ -1,10 +1,10 @@
 #include "node/replication/forwarding/workers.h"
 
+#include "node/config/config.h"
 #include "node/engine/shard.h"
 #include "node/replication/fanout.h"
-#include "node/server/config/config.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
+#include "node/session/sessions.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 

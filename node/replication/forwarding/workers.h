@@ -13,7 +13,7 @@
 #ifndef KV_REPLICATION_FORWARDING_WORKERS_H
 #define KV_REPLICATION_FORWARDING_WORKERS_H
 
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 
 #define WORKERS_SET_COUNT 512u
 #define WORKERS_SET_SIZE 8u

@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/listed.h"
-#include "node/replication/bootstrap/roster.h"
+#include "node/metadata/bootstrap/listed.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "node/replication/peering.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "raft/guard.h"
 #include "storage/base/hash.h"
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/format/reserved.h"
 
 #define KEY(name)                                                                                  \

@@ -13,7 +13,7 @@
 #ifndef KV_REPLICATION_MEMBERSHIP_AUTOPILOT_STATE_H
 #define KV_REPLICATION_MEMBERSHIP_AUTOPILOT_STATE_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 #define AUTOPILOT_ACTIONS_MAX 16u
 

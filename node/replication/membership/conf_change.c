@@ -1,8 +1,8 @@
 #include "node/replication/membership/conf_change.h"
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/context.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
 #include "storage/format/reserved.h"
 
 #define KEY_PREFIX RESERVED_PREFIX "member:"

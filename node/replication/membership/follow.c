@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/listed.h"
-#include "node/replication/bootstrap/roster.h"
+#include "node/metadata/bootstrap/listed.h"
+#include "node/metadata/bootstrap/roster.h"
 #include "node/replication/membership/addresses.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/replication/outage.h"
@@ -13,9 +13,9 @@
 #include "node/replication/readindex.h"
 #include "node/replication/repair/integrity.h"
 #include "node/replication/repair/loss.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/session/sessions.h"
 #include "raft/guard.h"
 #include "storage/base/check.h"
 #include "storage/store_disk.h"

@@ -1,7 +1,7 @@
 /* follow.h - keeps the node's peers in sync with the membership in its log.
  *
  * Each member of the newest configuration, or of the last configuration known to be committed, has a slot in struct
- * peers: the node dials it and accepts its connections. The file `members` (node/replication/bootstrap/roster.h) stores
+ * peers: the node dials it and accepts its connections. The file `members` (node/metadata/bootstrap/roster.h) stores
  * both configurations. The node writes that file before it acknowledges any entry from the newest configuration on. */
 #ifndef KV_REPLICATION_MEMBERSHIP_FOLLOW_H
 #define KV_REPLICATION_MEMBERSHIP_FOLLOW_H

@@ -1,10 +1,10 @@
 #include "node/replication/membership/member_admission.h"
 
 #include "node/engine/eval.h"
-#include "node/replication/bootstrap/admission.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/replication/bootstrap/roster.h"
-#include "node/server/util/context.h"
+#include "node/metadata/bootstrap/admission.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/bootstrap/roster.h"
+#include "node/runtime/context.h"
 #include "raft/peer.h"
 
 static void add_to_roster(struct roster *roster, const struct peer_identity *identity)

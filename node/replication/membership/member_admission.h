@@ -1,4 +1,4 @@
-/* member_admission.h - the leader's reply to a node that may join (node/replication/bootstrap/admission.h). */
+/* member_admission.h - the leader's reply to a node that may join (node/metadata/bootstrap/admission.h). */
 #ifndef KV_REPLICATION_MEMBERSHIP_MEMBER_ADMISSION_H
 #define KV_REPLICATION_MEMBERSHIP_MEMBER_ADMISSION_H
 

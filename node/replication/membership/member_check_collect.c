@@ -2,13 +2,13 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/membership/member_check.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/replication/outage.h"
 #include "node/replication/peering.h"
 #include "node/replication/reach.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define RATE_MS 1000u /* period over which the catch-up rate is measured */
 

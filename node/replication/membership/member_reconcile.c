@@ -4,14 +4,14 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/membership/member_check_collect.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/replication/reach.h"
 #include "node/replication/repair/loss.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "raft/guard.h"
 
 #define INTERVAL_MS 100u

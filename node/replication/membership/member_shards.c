@@ -4,12 +4,12 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/metadata/map/shard_loss.h"
 #include "node/replication/membership/member_reconcile_view.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
-#include "node/sharding/map/shard_loss.h"
 
 bool member_shards_exist(const struct shard_map *map)
 {

@@ -1,10 +1,10 @@
 #include "node/replication/membership/member_successor.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/replication/membership/member_reconcile_view.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
-#include "node/sharding/map/shard_map.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 
 #define RECENT_MS 3600000u
 

@@ -6,8 +6,8 @@
 #include "node/engine/jobs/job.h"
 #include "node/engine/shard.h"
 #include "node/replication/repair/integrity.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "raft/replica.h"
 
 #define ASK_SIZE 24u

@@ -5,7 +5,7 @@
 #include "node/engine/run/shard_run.h"
 #include "node/engine/shard.h"
 #include "node/replication/membership/follow.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 
 #define REREAD_MS 60000u /* minimum interval between reopens for an unreadable log */
 

@@ -6,8 +6,8 @@
 #include "node/engine/shard.h"
 #include "node/replication/repair/integrity.h"
 #include "node/replication/repair/loss.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "storage/base/check.h"
 
 #define RETRY_MS 1000u    /* before the same node is asked for the same again */

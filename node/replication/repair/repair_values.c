@@ -2,7 +2,7 @@
 
 #include "node/engine/shard.h"
 #include "node/replication/repair/integrity.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/peer.h"
 #include "storage/format/compress.h"
 

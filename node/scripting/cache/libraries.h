@@ -1,7 +1,7 @@
 /* libraries.h - FUNCTION libraries, stored in reserved keys (storage/format/reserved.h).
  *
  *   libraries       for each library: SHA-1 of the code as text, u32 code size, u32 outline size,
- *                   outline (node/scripting/lua/script.h)
+ *                   outline (node/lua/script.h)
  *   code:SHA-1      the code
  *   function:name   SHA-1 of the library, u32 flags; the name is in lowercase
  *

@@ -5,7 +5,7 @@
 #include "node/engine/eval_reserved.h"
 #include "node/engine/view.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "storage/base/mem.h"
 #include "storage/base/sha1.h"
 

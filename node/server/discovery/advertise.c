@@ -2,9 +2,9 @@
 
 #include <stdio.h>
 
-#include "node/server/config/config_networks.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
+#include "node/config/config_networks.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
 
 bool advertise_is_internal(const struct core *core, const char *address)
 {

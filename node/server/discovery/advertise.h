@@ -8,7 +8,7 @@
 
 #include <stdbool.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 #include "raft/peer.h"
 
 struct core;

@@ -2,9 +2,9 @@
 
 #include "node/pubsub/pubsub.h"
 #include "node/replication/forwarding/workers.h"
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/session.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/bus/topology.h"
 #include "raft/peer.h"

@@ -18,8 +18,8 @@
 #ifndef KV_SERVER_DISCOVERY_SLOT_SHARE_H
 #define KV_SERVER_DISCOVERY_SLOT_SHARE_H
 
+#include "node/metadata/map/shard_map.h"
 #include "node/sharding/bus/bus.h"
-#include "node/sharding/map/shard_map.h"
 
 /* Clients reload the topology after CLUSTERDOWN. After MOVED, they would repeat the command on one node only. */
 #define SLOT_SHARE_STALE_TEXT                                                                      \

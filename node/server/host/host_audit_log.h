@@ -1,4 +1,4 @@
-/* host_audit_log.h - writes the audit log (node/server/acl/audit_log.h) to a file or to standard error. */
+/* host_audit_log.h - writes the audit log (node/acl/audit_log.h) to a file or to standard error. */
 #ifndef KV_SERVER_HOST_HOST_AUDIT_LOG_H
 #define KV_SERVER_HOST_HOST_AUDIT_LOG_H
 

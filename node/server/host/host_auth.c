@@ -5,11 +5,11 @@
 #include <sodium.h>
 #include <sys/prctl.h>
 
+#include "node/acl/audit_log.h"
+#include "node/acl/users.h"
 #include "node/commands/catalog.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/acl/audit_log.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/exposure.h"
+#include "node/config/exposure.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/server/host/host_audit_log.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_hash.h"

@@ -1,7 +1,7 @@
 /* host_auth.h - operating system support for authentication: the ACL file, password hashing, random numbers, the
  * audit log and protection of secrets in the process.
  *
- * This module also refuses to start a node with exposed listeners (node/server/config/exposure.h). Its state is
+ * This module also refuses to start a node with exposed listeners (node/config/exposure.h). Its state is
  * process-wide. */
 #ifndef KV_SERVER_HOST_HOST_AUTH_H
 #define KV_SERVER_HOST_HOST_AUTH_H

@@ -8,8 +8,8 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "node/runtime/context.h"
 #include "node/server/host/host_connection.h"
-#include "node/server/util/context.h"
 
 #define BUDGET_SHARE 16u  /* Of the memory limit, for all sockets, */
 #define SOCKET_SHARE 256u /* and for the unsent bytes of one while that budget lasts. */

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "node/server/config/exposure.h"
+#include "node/config/exposure.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_tsan.h"
-#include "node/sharding/map/shard_map.h"
 #include "raft/handshake.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

@@ -4,11 +4,11 @@
 #include <time.h>
 
 #include "node/engine/shard.h"
+#include "node/runtime/context.h"
 #include "node/server/host/host_auth.h"
 #include "node/server/host/host_connection.h"
 #include "node/server/host/host_io_threads.h"
 #include "node/server/host/host_process.h"
-#include "node/server/util/context.h"
 #include "storage/base/check.h"
 
 #define FLUSH_MS 1000u /* for the last replies, after the core has ended */

@@ -11,7 +11,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "node/replication/bootstrap/encryption.h"
+#include "node/metadata/bootstrap/encryption.h"
 #include "node/server/host/host_folder.h"
 #include "node/server/host/host_keys.h"
 #include "node/server/host/host_log.h"

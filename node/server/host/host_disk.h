@@ -12,8 +12,8 @@
 
 #include <uv.h>
 
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/config/config.h"
+#include "node/config/config.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/server/host/host_append.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_lanes.h"

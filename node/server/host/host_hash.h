@@ -4,7 +4,7 @@
 
 #include <uv.h>
 
-#include "node/server/session/password.h"
+#include "node/session/password.h"
 
 #define HOST_HASH_THREADS 2u
 

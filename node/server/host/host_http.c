@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 
-#include "node/server/acl/login.h"
-#include "node/server/acl/throttle.h"
+#include "node/acl/login.h"
+#include "node/acl/throttle.h"
 #include "node/server/host/host_access.h"
 #include "node/server/host/host_buffers.h"
 #include "storage/base/check.h"

@@ -65,7 +65,7 @@ struct host_http {
     uv_timer_t waiting_timer;
     struct http_login_audited audited;
     struct http_login_tolerated tolerated;
-    /* Wrong passwords by address (node/server/acl/throttle.h). A scraper has a throttle of its own, which guesses from
+    /* Wrong passwords by address (node/acl/throttle.h). A scraper has a throttle of its own, which guesses from
      * other addresses cannot exhaust, however many these are. */
     uint64_t seed;
     uint64_t throttles[HOST_HTTP_THROTTLES];

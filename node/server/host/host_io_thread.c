@@ -6,7 +6,7 @@
 
 #include "node/server/host/host_net.h"
 #include "node/server/host/host_tsan.h"
-#include "node/server/session/preparse.h"
+#include "node/session/preparse.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

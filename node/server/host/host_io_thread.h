@@ -43,7 +43,7 @@ enum host_io_request {
 /* Messages from an I/O thread. All but the last refer to the owner of a client. Their number is the total output for
  * that client that the kernel has taken. */
 enum host_io_event {
-    HOST_IO_EVENT_BYTES, /* input; note: the commands in it (node/server/session/preparse.h) */
+    HOST_IO_EVENT_BYTES, /* input; note: the commands in it (node/session/preparse.h) */
     HOST_IO_EVENT_WRITTEN,
     HOST_IO_EVENT_EOF,    /* the client has finished sending */
     HOST_IO_EVENT_FAILED, /* the client's TLS has failed */

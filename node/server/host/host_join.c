@@ -2,10 +2,10 @@
 
 #include <stdio.h>
 
-#include "node/replication/bootstrap/admission.h"
-#include "node/replication/bootstrap/removal.h"
-#include "node/server/acl/users.h"
-#include "node/server/config/exposure.h"
+#include "node/acl/users.h"
+#include "node/config/exposure.h"
+#include "node/metadata/bootstrap/admission.h"
+#include "node/metadata/bootstrap/removal.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/join_client.h"

@@ -8,7 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 
 struct disk;
 

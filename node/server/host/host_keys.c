@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 #include "node/server/host/host_audit_log.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_key_scan.h"

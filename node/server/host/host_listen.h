@@ -16,7 +16,7 @@
 
 #include <uv.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 
 #define HOST_ACCEPT_MAX 64u       /* connections of one listener in one turn */
 #define HOST_LISTEN_ADDRESSES 16u /* of one name; what it has beyond that is left out */

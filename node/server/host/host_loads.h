@@ -9,7 +9,7 @@
 
 #include <uv.h>
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/disk.h"
 
 struct host_loads {

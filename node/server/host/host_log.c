@@ -11,8 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "node/runtime/net.h"
 #include "node/server/host/host_stderr.h"
-#include "node/server/util/net.h"
 #include "storage/base/check.h"
 #include "storage/base/json.h"
 #include "storage/base/limits.h"

@@ -6,13 +6,13 @@
 
 #include <uv.h>
 
-#include "node/server/config/config_memory.h"
-#include "node/server/config/config_share.h"
+#include "node/config/config_memory.h"
+#include "node/config/config_share.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_maps.h"
 #include "node/server/host/host_process.h"
 #include "node/server/host/host_thread.h"
-#include "node/sharding/map/shard_map.h"
 #include "storage/base/mem.h"
 
 #define CHECK_MS 20u

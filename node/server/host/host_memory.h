@@ -8,7 +8,7 @@
 #ifndef KV_SERVER_HOST_HOST_MEMORY_H
 #define KV_SERVER_HOST_HOST_MEMORY_H
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 
 /* Zero-initialized. */
 struct host_memory {

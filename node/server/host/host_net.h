@@ -5,7 +5,8 @@
 
 #include <uv.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
+#include "node/runtime/net.h"
 #include "node/server/core.h"
 #include "node/server/host/host_batch.h"
 #include "node/server/host/host_buffers.h"
@@ -17,7 +18,6 @@
 #include "node/server/host/host_socket.h"
 #include "node/server/host/host_tls_accept.h"
 #include "node/server/host/host_unix.h"
-#include "node/server/util/net.h"
 #include "storage/base/list.h"
 
 #define HOST_READ_SIZE (256u * KIB)       /* the shared buffer; peers use all of it */

@@ -7,10 +7,10 @@
 #include <unistd.h>
 
 #include "node/commands/manual.h"
+#include "node/config/config_memory.h"
+#include "node/config/version.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/metrics/metrics.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/config/config_memory.h"
-#include "node/server/config/version.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_memory.h"

@@ -5,7 +5,7 @@
 #ifndef KV_SERVER_HOST_HOST_OPTIONS_H
 #define KV_SERVER_HOST_HOST_OPTIONS_H
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 
 #define HOST_OPTIONS_MESSAGE_SIZE 4096u
 

@@ -2,9 +2,9 @@
 
 #include <stdio.h>
 
+#include "node/config/config.h"
 #include "node/replication/membership/addresses.h"
 #include "node/replication/peering.h"
-#include "node/server/config/config.h"
 #include "node/server/core.h"
 #include "node/server/host/host_connection.h"
 #include "node/server/host/host_log.h"

@@ -2,7 +2,7 @@
 #ifndef KV_SERVER_HOST_HOST_PROCESS_H
 #define KV_SERVER_HOST_HOST_PROCESS_H
 
-#include "node/server/util/net.h"
+#include "node/runtime/net.h"
 
 /* Sets the callbacks of @net that report these statistics. */
 void host_process_bind(struct net *net);

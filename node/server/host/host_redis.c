@@ -5,14 +5,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/server/config/version.h"
+#include "node/config/version.h"
+#include "node/runtime/context.h"
 #include "node/server/core.h"
 #include "node/server/host/host_auth.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_redis_conf.h"
 #include "node/server/host/host_signal.h"
-#include "node/server/util/context.h"
 #include "raft/peer.h"
 #include "storage/base/check.h"
 

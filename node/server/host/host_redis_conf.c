@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/server/config/config_memory.h"
+#include "node/config/config_memory.h"
 #include "node/server/host/host_memory.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"

@@ -3,7 +3,7 @@
 #ifndef KV_SERVER_HOST_HOST_REDIS_CONF_H
 #define KV_SERVER_HOST_HOST_REDIS_CONF_H
 
-#include "node/server/config/redis_conf.h"
+#include "node/config/redis_conf.h"
 #include "node/server/host/host_options.h"
 
 /* Initializes @conf and @config. As in Redis, `dir` changes the working directory. ERR_INVALID: @message

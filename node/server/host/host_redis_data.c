@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_log.h"

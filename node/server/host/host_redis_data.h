@@ -19,7 +19,7 @@
 #ifndef KV_SERVER_HOST_HOST_REDIS_DATA_H
 #define KV_SERVER_HOST_HOST_REDIS_DATA_H
 
-#include "node/server/config/redis_conf.h"
+#include "node/config/redis_conf.h"
 
 #define HOST_REDIS_DATA_ROOT_SIZE 512u
 #define HOST_REDIS_DATA_INSTANCE_SIZE 800u

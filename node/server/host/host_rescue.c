@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "node/replication/bootstrap/rescue.h"
+#include "node/metadata/bootstrap/rescue.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_process.h"
 #include "node/server/host/host_rescue_shards.h"

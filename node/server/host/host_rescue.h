@@ -1,7 +1,7 @@
 /* host_rescue.h - `kvnode recover --force --data DIR`: a majority is lost for good, this node goes on alone.
  *
  * Says what may be lost and asks for words that nobody types by accident, on a terminal or through standard input; a
- * flag alone never suffices. node/replication/bootstrap/rescue.h has what is done. */
+ * flag alone never suffices. node/metadata/bootstrap/rescue.h has what is done. */
 #ifndef KV_SERVER_HOST_HOST_RESCUE_H
 #define KV_SERVER_HOST_HOST_RESCUE_H
 

@@ -5,10 +5,10 @@
 #include <unistd.h>
 
 #include "node/engine/slots/slot_owners.h"
+#include "node/metadata/map/shard_loss.h"
+#include "node/metadata/map/shard_store.h"
 #include "node/server/host/host_keys.h"
 #include "node/server/host/host_process.h"
-#include "node/sharding/map/shard_loss.h"
-#include "node/sharding/map/shard_store.h"
 #include "storage/base/mem.h"
 #include "storage/overlay_disk.h"
 

@@ -4,9 +4,9 @@
 #ifndef KV_SERVER_HOST_HOST_RESCUE_SHARDS_H
 #define KV_SERVER_HOST_HOST_RESCUE_SHARDS_H
 
-#include "node/replication/bootstrap/rescue.h"
+#include "node/metadata/bootstrap/rescue.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_disk.h"
-#include "node/sharding/map/shard_map.h"
 
 struct host_rescue_replica {
     char path[CONFIG_PATH_MAX + 16];

@@ -2,12 +2,12 @@
 
 #include <unistd.h>
 
+#include "node/config/config_shards.h"
 #include "node/replication/log_backoff.h"
-#include "node/server/config/config_shards.h"
+#include "node/runtime/context.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_memory.h"
 #include "node/server/host/host_shard_folder.h"
-#include "node/server/util/context.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

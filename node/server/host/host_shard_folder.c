@@ -7,8 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_reclaim.h"
-#include "node/sharding/map/shard_map.h"
 #include "storage/base/check.h"
 
 #define FOLDER "%s/shards"

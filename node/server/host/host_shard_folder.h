@@ -4,7 +4,7 @@
 #ifndef KV_SERVER_HOST_HOST_SHARD_FOLDER_H
 #define KV_SERVER_HOST_HOST_SHARD_FOLDER_H
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 
 /* Writes the path to @path (CONFIG_PATH_MAX). Returns false if it does not fit. */
 bool host_shard_folder_path(const char *data, uint8_t id, char *path);

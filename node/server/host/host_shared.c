@@ -1,6 +1,6 @@
 #include "node/server/host/host_shared.h"
 
-#include "node/server/config/config_memory.h"
+#include "node/config/config_memory.h"
 #include "node/server/host/host_parallel.h"
 #include "node/server/host/host_process.h"
 

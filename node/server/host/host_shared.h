@@ -4,11 +4,11 @@
 #ifndef KV_SERVER_HOST_HOST_SHARED_H
 #define KV_SERVER_HOST_HOST_SHARED_H
 
+#include "node/config/config.h"
 #include "node/engine/memory/ceiling.h"
-#include "node/server/config/config.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_loads.h"
 #include "node/server/host/host_mailbox.h"
-#include "node/sharding/map/shard_map.h"
 
 struct host_watchdog;
 

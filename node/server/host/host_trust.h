@@ -11,7 +11,7 @@
 
 #include <openssl/ssl.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 #include "node/server/host/host_issuers.h"
 
 #define HOST_TRUST_FILE_SIZE_MAX (16u * MIB)

@@ -7,7 +7,7 @@
 
 #include <stdint.h>
 
-#include "node/server/config/config.h"
+#include "node/config/config.h"
 #include "node/server/host/host_keys.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"

@@ -1,10 +1,10 @@
 #include "node/sharding/bus/bus.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/net.h"
-#include "node/server/util/sharding.h"
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
+#include "node/runtime/context.h"
+#include "node/runtime/net.h"
+#include "node/runtime/sharding.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -1,7 +1,7 @@
 /* channel_mux.c - the numbered, flow-controlled message stream that carries the channels between two cores. */
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/channel_inner.h"
 #include "storage/base/mem.h"
 

@@ -1,11 +1,11 @@
 #include "node/sharding/bus/report.h"
 
-#include "node/server/session/session.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/metadata/map/shard_map.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/session.h"
 #include "node/sharding/bus/bus.h"
 #include "node/sharding/bus/channel.h"
-#include "node/sharding/map/shard_map.h"
 
 void report_send(struct core *core, uint64_t node, struct buf *body)
 {

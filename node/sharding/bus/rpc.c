@@ -1,7 +1,7 @@
 #include "node/sharding/bus/rpc.h"
 
 #include "node/resp/resp.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 #define KEPT_SIZE (4u * KIB)
 

@@ -1,7 +1,7 @@
 #include "node/sharding/bus/shard_status.h"
 
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 
 static const struct shard_status *known_status(const struct core *core, uint32_t shard)
 {

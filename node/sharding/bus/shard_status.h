@@ -2,8 +2,8 @@
 #ifndef KV_SHARDING_BUS_SHARD_STATUS_H
 #define KV_SHARDING_BUS_SHARD_STATUS_H
 
+#include "node/metadata/map/shard_map.h"
 #include "node/sharding/bus/bus.h"
-#include "node/sharding/map/shard_map.h"
 
 /* Core 0 computes this (node/sharding/control/gossip.h) and copies it to the other cores of its node. */
 struct shard_status {

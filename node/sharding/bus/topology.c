@@ -1,8 +1,8 @@
 #include "node/sharding/bus/topology.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 
 const struct shard_map *topology_map(const struct core *core)

@@ -5,7 +5,7 @@
 #ifndef KV_SHARDING_BUS_TOPOLOGY_H
 #define KV_SHARDING_BUS_TOPOLOGY_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 struct core;
 

@@ -11,7 +11,7 @@
 #include "node/replication/membership/autopilot_state.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/replication/membership/member_shards.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "node/sharding/control/control_inner.h"
 #include "node/sharding/control/control_verdict.h"
 

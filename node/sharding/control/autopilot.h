@@ -6,7 +6,7 @@
 #ifndef KV_SHARDING_CONTROL_AUTOPILOT_H
 #define KV_SHARDING_CONTROL_AUTOPILOT_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 struct conf_change;
 struct core;

@@ -6,7 +6,7 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/databases.h"
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/membership/autopilot_state.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/sharding/control/control_inner.h"

@@ -2,7 +2,7 @@
 #ifndef KV_SHARDING_CONTROL_CMD_SHARD_H
 #define KV_SHARDING_CONTROL_CMD_SHARD_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "storage/base/json.h"
 
 struct eval;

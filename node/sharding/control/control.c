@@ -1,6 +1,6 @@
 #include "node/sharding/control/control.h"
 
-#include "node/replication/bootstrap/identity.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/sharding/control/control_budget.h"
 #include "node/sharding/control/control_inner.h"
 #include "storage/base/hash.h"

@@ -3,11 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/config/config_shards.h"
 #include "node/engine/memory/budget.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
-#include "node/server/config/config_shards.h"
 #include "node/sharding/control/control_inner.h"
 
 #define UNLIMITED (INT64_MAX / 4)

@@ -7,15 +7,15 @@
 #define KV_SHARDING_CONTROL_CONTROL_INNER_H
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/metadata/map/shard_loss.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/control/autopilot.h"
 #include "node/sharding/control/control.h"
 #include "node/sharding/control/gossip.h"
 #include "node/sharding/control/placement_judge.h"
-#include "node/sharding/map/shard_loss.h"
 
 #define CONTROL_POLL_MS 50u /* While a change is in progress. */
 #define CONTROL_RPC_TIMEOUT_MS 5000u

@@ -1,9 +1,9 @@
 /* control_map.c - logs the shard map, saves it, and copies it to the cores of this node. */
-#include "node/replication/bootstrap/sealed.h"
+#include "node/metadata/bootstrap/sealed.h"
+#include "node/metadata/map/shard_store.h"
 #include "node/replication/peering.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "node/sharding/control/control_inner.h"
-#include "node/sharding/map/shard_store.h"
 #include "storage/base/mem.h"
 
 #define HEADER_KEY slice_of(SHARD_STORE_KEY, SHARD_STORE_KEY_SIZE)

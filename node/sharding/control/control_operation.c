@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/replication/membership/autopilot_state.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "node/sharding/control/control_inner.h"
 #include "node/sharding/global/global.h"
 

@@ -12,12 +12,12 @@
 #include <stdio.h>
 
 #include "node/engine/memory/ceiling.h"
-#include "node/replication/bootstrap/admission.h"
-#include "node/replication/bootstrap/sealed.h"
+#include "node/metadata/bootstrap/admission.h"
+#include "node/metadata/bootstrap/sealed.h"
 #include "node/replication/peering.h"
 #include "node/resp/resp.h"
-#include "node/server/util/logger.h"
-#include "node/server/util/net.h"
+#include "node/runtime/logger.h"
+#include "node/runtime/net.h"
 #include "node/sharding/control/control_inner.h"
 
 #define LOOK_MS 200u

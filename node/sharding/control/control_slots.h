@@ -2,8 +2,8 @@
 #ifndef KV_SHARDING_CONTROL_CONTROL_SLOTS_H
 #define KV_SHARDING_CONTROL_CONTROL_SLOTS_H
 
+#include "node/metadata/map/shard_map.h"
 #include "node/sharding/control/placement.h"
-#include "node/sharding/map/shard_map.h"
 
 struct eval;
 

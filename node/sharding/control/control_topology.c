@@ -7,7 +7,7 @@
 #include "node/monitoring/doctor_zones.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/replication/peering.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "node/sharding/control/control_inner.h"
 
 #define REPORT_MS 5000u    /* After this long, the sizes of a node and a shard are known. */

@@ -1,6 +1,6 @@
 #include "node/sharding/control/gossip.h"
 
-#include "node/replication/bootstrap/sealed.h"
+#include "node/metadata/bootstrap/sealed.h"
 
 bool gossip_reaches(const struct gossip_node *node, uint64_t id)
 {

@@ -13,7 +13,7 @@
 #ifndef KV_SHARDING_CONTROL_GOSSIP_H
 #define KV_SHARDING_CONTROL_GOSSIP_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 enum gossip_flag {
     GOSSIP_UP = 1, /* See shard_status_is_up(). */

@@ -1,5 +1,5 @@
 /* placement_capacity.c - decides whether a step fits in the memory, disks and file descriptors of the nodes. */
-#include "node/server/config/config_memory.h"
+#include "node/config/config_memory.h"
 #include "node/sharding/control/placement_inner.h"
 #include "node/sharding/migration/migration.h"
 

@@ -2,9 +2,9 @@
 
 #include "node/engine/shard.h"
 #include "node/monitoring/monitors.h"
-#include "node/server/util/context.h"
-#include "node/server/util/net.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/net.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/global/global_inner.h"
 #include "node/sharding/global/global_options.h"
 #include "storage/base/mem.h"

@@ -2,16 +2,16 @@
  *
  * The command runs in an upstream session of shard 0, so that its reply can be held wherever the leader is. This node
  * then catches up with shard 0, which gives it the change and the current list of shards, and copies to those. */
+#include "node/acl/login.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/within.h"
 #include "node/engine/shard.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/readindex.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/sessions.h"
 #include "node/sharding/global/global_inner.h"
 #include "storage/base/mem.h"
 

@@ -2,9 +2,9 @@
 #ifndef KV_SHARDING_GLOBAL_GLOBAL_INNER_H
 #define KV_SHARDING_GLOBAL_GLOBAL_INNER_H
 
+#include "node/metadata/map/shard_map.h"
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/global/global.h"
-#include "node/sharding/map/shard_map.h"
 #include "storage/base/list.h"
 
 #define GLOBAL_POLL_MS 50u

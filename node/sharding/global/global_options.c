@@ -1,5 +1,6 @@
 #include "node/sharding/global/global_options.h"
 
+#include "node/acl/login.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/monitoring/metrics/shard_sums.h"
@@ -9,10 +10,9 @@
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/readindex.h"
 #include "node/replication/repair/integrity.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
+#include "node/session/sessions.h"
 #include "node/sharding/global/global.h"
 #include "storage/store_space.h"
 

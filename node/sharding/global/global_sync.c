@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/global/global_inner.h"
 #include "node/sharding/global/global_keys.h"

@@ -1,11 +1,11 @@
 #include "node/sharding/global/option_edits.h"
 
+#include "node/config/config_memory.h"
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/sealed.h"
 #include "node/monitoring/readiness.h"
-#include "node/replication/bootstrap/sealed.h"
-#include "node/server/config/config_memory.h"
-#include "node/server/util/context.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/context.h"
+#include "node/runtime/logger.h"
 #include "storage/base/mem.h"
 
 #define MAGIC 0x736e6f6974704f6bull /* "kOptions" */

@@ -2,7 +2,7 @@
 
 #include "node/engine/cluster_options.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 
 static bool find_original(const struct cluster_options *options, uint32_t at, struct slice *text)
 {

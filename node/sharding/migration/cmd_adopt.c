@@ -1,5 +1,5 @@
 /* cmd_adopt.c - completes, in its target, the migration in the map if the source is lost
- * (node/sharding/map/shard_loss.h).
+ * (node/metadata/map/shard_loss.h).
  *
  *   "\r\nadopt" id   -> the same reply as to "\r\nmigrate"
  *
@@ -7,8 +7,8 @@
  * the bound on its collection ids. */
 #include "node/engine/cluster_version.h"
 #include "node/engine/databases.h"
-#include "node/server/util/sharding.h"
-#include "node/sharding/map/shard_loss.h"
+#include "node/metadata/map/shard_loss.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/migration/migration_inner.h"
 
 static void own_slots(struct migration *migration, const struct shard_map *map)

@@ -4,7 +4,7 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/slots/ownership_filter.h"
-#include "node/server/util/logger.h"
+#include "node/runtime/logger.h"
 #include "node/sharding/migration/migration_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

@@ -3,7 +3,7 @@
 #include "node/engine/gc/ownership_split.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/touches_history.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/migration/migration_changes.h"
 #include "node/sharding/migration/migration_clock.h"
 #include "node/sharding/migration/migration_inner.h"

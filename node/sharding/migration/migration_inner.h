@@ -4,7 +4,7 @@
 
 #include "node/engine/slots/ownership.h"
 #include "node/engine/view.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/migration/migration_chunk.h"
 

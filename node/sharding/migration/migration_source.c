@@ -2,10 +2,10 @@
 #include <inttypes.h>
 
 #include "node/engine/slots/ownership_filter.h"
-#include "node/server/util/logger.h"
-#include "node/server/util/sharding.h"
+#include "node/metadata/map/shard_loss.h"
+#include "node/runtime/logger.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
-#include "node/sharding/map/shard_loss.h"
 #include "node/sharding/migration/migration_inner.h"
 #include "storage/base/check.h"
 

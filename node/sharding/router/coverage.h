@@ -5,7 +5,7 @@
 #ifndef KV_SHARDING_ROUTER_COVERAGE_H
 #define KV_SHARDING_ROUTER_COVERAGE_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 #define COVERAGE_WORDS (SLOT_COUNT / 64u)
 

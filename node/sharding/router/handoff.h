@@ -12,8 +12,8 @@
 #define KV_SHARDING_ROUTER_HANDOFF_H
 
 #include "node/commands/call.h"
-#include "node/server/session/session.h"
-#include "node/server/session/traits.h"
+#include "node/session/session.h"
+#include "node/session/traits.h"
 
 #define HANDOFF_MARK 'H' /* No reply starts with it. */
 

@@ -1,6 +1,6 @@
 #include "node/sharding/router/merge.h"
 
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 #include "storage/base/hash.h"
 #include "storage/index/hashdir.h"
 

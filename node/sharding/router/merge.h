@@ -8,7 +8,7 @@
 #ifndef KV_SHARDING_ROUTER_MERGE_H
 #define KV_SHARDING_ROUTER_MERGE_H
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "node/sharding/router/coverage.h"
 
 /* Zero-initialized, apart from the first four fields. */

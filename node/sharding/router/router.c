@@ -3,9 +3,9 @@
 
 #include "node/engine/shard.h"
 #include "node/pubsub/tracking/tracking.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/sessions.h"
 #include "node/sharding/router/router_cursor.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"

@@ -10,13 +10,13 @@
  *
  * All pending commands on one slot are in the same upstream session. This keeps their order: a shard returns a command
  * together with all later ones, and a client uses a new routing table only when it has nothing pending. The loss of an
- * upstream session is handled like the loss of a leader (node/server/session/pending.h). */
+ * upstream session is handled like the loss of a leader (node/session/pending.h). */
 #ifndef KV_SHARDING_ROUTER_ROUTER_H
 #define KV_SHARDING_ROUTER_ROUTER_H
 
 #include "node/commands/call.h"
 #include "node/engine/blocking.h"
-#include "node/server/session/session_route.h"
+#include "node/session/session_route.h"
 
 /* Runs in every event loop iteration of a sharded cluster, before commands. Returns the next deadline. */
 uint64_t router_turn(struct core *core);

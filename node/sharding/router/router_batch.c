@@ -1,10 +1,10 @@
 #include "node/sharding/router/router_batch.h"
 
+#include "node/config/config.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/server/config/config.h"
-#include "node/server/util/context.h"
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/context.h"
+#include "node/runtime/reply_scan.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"

@@ -8,7 +8,7 @@
 #define KV_SHARDING_ROUTER_ROUTER_BATCH_H
 
 #include "node/commands/call.h"
-#include "node/server/session/pending.h"
+#include "node/session/pending.h"
 
 struct router_client;
 

@@ -1,8 +1,8 @@
 /* router_check.c - verifies the invariants of the router (router.h). It changes nothing. */
 #include "node/engine/shard.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/sessions.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
 

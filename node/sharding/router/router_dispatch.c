@@ -5,15 +5,15 @@
 #include "node/engine/ranges/query.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/server/discovery/advertise.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_cursor.h"
+#include "node/sharding/router/router_search.h"
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/transactions/multi/txn.h"
-#include "node/sharding/router/router_search.h"
 
 #define REFUSAL_SIZE_MAX 192u
 

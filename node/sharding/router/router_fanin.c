@@ -7,12 +7,12 @@
  *
  * A target that had no slots has no position in the token, and searches its log for the record. That would skip any
  * earlier migration to it, so all other subfeeds must first show that they have none ahead. */
+#include "node/acl/login.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/server/acl/login.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/mem.h"
 

@@ -2,9 +2,9 @@
  *
  * Each feed has an upstream session of its own, so a slow feed does not delay replies. When its replica goes away, the
  * feed resumes on another one from the revision of its last message. Progress messages keep that revision recent. */
+#include "node/acl/login.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/server/acl/login.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

@@ -2,7 +2,7 @@
 
 #include "node/commands/within.h"
 #include "node/pubsub/tracking/tracking.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/multi/txn.h"

@@ -2,13 +2,13 @@
 #ifndef KV_SHARDING_ROUTER_ROUTER_INNER_H
 #define KV_SHARDING_ROUTER_ROUTER_INNER_H
 
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 #include "node/sharding/bus/channel.h"
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
-#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_batch.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_handoff.h"
 #include "node/sharding/router/router_pin.h"
 #include "node/sharding/router/router_reads.h"

@@ -2,8 +2,8 @@
  *
  * A range is a k-way merge of the shards' replies. It holds one row of each shard, and flow control holds back the
  * others, so neither a large range nor a slow client costs memory. */
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/router/router_split.h"
 
 static uint64_t shards_of(const struct shard_map *map, const struct router_split *split)

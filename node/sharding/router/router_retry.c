@@ -1,8 +1,8 @@
 /* router_retry.c - sends commands that were held, that a shard has returned, or whose upstream session was lost. */
 #include "node/replication/forwarding/forward.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/sessions.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
 #include "node/sharding/router/router_fence.h"

@@ -7,7 +7,7 @@
 #ifndef KV_SHARDING_ROUTER_ROUTER_ROUND_H
 #define KV_SHARDING_ROUTER_ROUTER_ROUND_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/transactions/validation/floor.h"
 
 struct router;

@@ -3,11 +3,11 @@
  * A shard that is down is skipped. It later replies NOSCRIPT, and the EVAL with which the client reacts stores the
  * text again. */
 #include "node/engine/shard.h"
+#include "node/runtime/context.h"
 #include "node/scripting/cache/scripts.h"
 #include "node/scripting/cmd_script.h"
 #include "node/scripting/eval_script.h"
 #include "node/server/discovery/slot_share.h"
-#include "node/server/util/context.h"
 #include "node/sharding/bus/rpc.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"

@@ -3,14 +3,14 @@
 #include <stdio.h>
 
 #include "node/commands/command.h"
+#include "node/config/config.h"
 #include "node/engine/eval.h"
 #include "node/engine/slots/ownership_record.h"
 #include "node/monitoring/metrics/commandstats.h"
 #include "node/replication/forwarding/forward.h"
-#include "node/server/config/config.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/sessions.h"
 #include "node/transactions/twopc/twopc.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

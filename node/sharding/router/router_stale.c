@@ -7,10 +7,10 @@
  *   Lettuce rejects a node that was not in its last topology, and version 6 by default never loads another. */
 #include "node/sharding/router/router_stale.h"
 
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/server/discovery/slot_share.h"
-#include "node/server/session/sessions.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/session/sessions.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 

@@ -2,7 +2,7 @@
 #ifndef KV_SHARDING_ROUTER_ROUTER_STALE_H
 #define KV_SHARDING_ROUTER_ROUTER_STALE_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 
 struct router;
 

@@ -1,6 +1,6 @@
 /* router_table.c - the shard for each slot, and the replica for each shard. */
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"

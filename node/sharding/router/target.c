@@ -8,7 +8,7 @@
 #include "node/engine/ranges/query.h"
 #include "node/pubsub/feeds/token.h"
 #include "node/resp/slot.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/sharding/router/txn_large.h"
 #include "node/transactions/multi/txn.h"

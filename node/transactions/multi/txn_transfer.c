@@ -1,7 +1,7 @@
 #include "node/transactions/multi/txn_transfer.h"
 
 #include "node/commands/command.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "node/transactions/multi/txn_inner.h"
 #include "storage/base/check.h"
 

@@ -4,7 +4,7 @@
  * gives it to all that were waiting when it began, and pauses between cuts if they delay other commands. */
 #include "node/engine/databases.h"
 #include "node/engine/slots/ownership_guard.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/sharding.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

@@ -13,7 +13,7 @@
 
 #include "node/engine/blocking.h"
 #include "node/engine/jobs/task_run.h"
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/planner/planner.h"
 #include "node/transactions/twopc/coordinator.h"

@@ -1,15 +1,15 @@
 /* planner_keyspace.c - commands on all keys of a database, which lock it in every shard. See planner.h. */
 #include <stdio.h>
 
+#include "node/acl/login.h"
 #include "node/commands/manual.h"
 #include "node/engine/databases.h"
 #include "node/engine/ranges/query.h"
 #include "node/monitoring/metrics/slowlog.h"
-#include "node/server/acl/login.h"
+#include "node/runtime/context.h"
 #include "node/server/discovery/slot_share.h"
-#include "node/server/session/sessions.h"
-#include "node/server/session/user.h"
-#include "node/server/util/context.h"
+#include "node/session/sessions.h"
+#include "node/session/user.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "node/transactions/twopc/operation_run.h"
 #include "storage/base/hash.h"

@@ -3,8 +3,8 @@
  * Once all shards hold their locks, each replaces them with a snapshot, so that no write waits for the execution. See
  * docs/internals/validated-reads.md. */
 #include "node/engine/jobs/task_run.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "raft/peer.h"
 

@@ -3,13 +3,13 @@
  *
  * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. Every
  * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
+#include "node/acl/login.h"
 #include "node/commands/data/cmd_search.h"
 #include "node/engine/shard.h"
 #include "node/search/search_open.h"
 #include "node/search/search_page.h"
 #include "node/search/search_result.h"
-#include "node/server/acl/login.h"
-#include "node/server/session/user.h"
+#include "node/session/user.h"
 #include "node/transactions/cmd_search_drop.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "node/transactions/twopc/operation_run.h"

@@ -14,7 +14,7 @@
 #ifndef KV_TRANSACTIONS_TWOPC_COORDINATOR_H
 #define KV_TRANSACTIONS_TWOPC_COORDINATOR_H
 
-#include "node/sharding/map/shard_map.h"
+#include "node/metadata/map/shard_map.h"
 #include "node/transactions/twopc/protocol/operation.h"
 #include "node/transactions/twopc/protocol/twopc_state.h"
 

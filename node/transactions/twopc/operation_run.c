@@ -14,8 +14,8 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 #include "node/monitoring/metrics/commandstats.h"
+#include "node/runtime/reply_scan.h"
 #include "node/scripting/cache/lock_scripts.h"
-#include "node/server/util/reply_scan.h"
 #include "node/transactions/cmd_watch.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
@@ -26,8 +26,8 @@
 #include "node/types/number.h"
 #include "storage/base/sha1.h"
 #include "storage/store_past.h"
-#include "node/search/indexer.h"
 #include "node/engine/jobs/job_snapshot.h"
+#include "node/search/indexer.h"
 
 #define MALFORMED_TEXT "ERR another shard has sent a malformed operation: nothing was changed"
 #define OPERATION_UNITS 4u

@@ -2,7 +2,7 @@
 #ifndef KV_TRANSACTIONS_TWOPC_PARTICIPANT_INNER_H
 #define KV_TRANSACTIONS_TWOPC_PARTICIPANT_INNER_H
 
-#include "node/server/acl/audit_log.h"
+#include "node/acl/audit_log.h"
 #include "node/transactions/twopc/protocol/twopc_state.h"
 
 enum stage {

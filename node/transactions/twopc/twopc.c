@@ -1,10 +1,10 @@
 #include "node/transactions/twopc/twopc.h"
 
 #include "node/engine/blocking.h"
-#include "node/server/util/context.h"
-#include "node/server/util/sharding.h"
+#include "node/metadata/map/shard_loss.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/sharding/bus/shard_status.h"
-#include "node/sharding/map/shard_loss.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/twopc/coordinator.h"
 #include "node/transactions/twopc/participant.h"

@@ -1,7 +1,7 @@
 /* twopc_check.c - the invariants of coordinators, participants and decisions, and their agreement with the store. See
  * twopc.h. */
 #include "node/engine/view.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/sharding.h"
 #include "node/transactions/twopc/coordinator.h"
 #include "node/transactions/twopc/participant_inner.h"
 #include "node/transactions/twopc/protocol/decisions_inner.h"

@@ -2,8 +2,8 @@
 
 #include "node/engine/slots/ownership_inner.h"
 #include "node/engine/view.h"
-#include "node/replication/bootstrap/identity.h"
-#include "node/server/util/reply_scan.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/reply_scan.h"
 #include "storage/store_changes.h"
 #include "storage/store_past.h"
 

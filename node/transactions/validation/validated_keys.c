@@ -8,7 +8,7 @@
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
 #include "node/monitoring/metrics/commandstats.h"
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 #include "node/transactions/eval_nested.h"
 #include "node/transactions/validation/floor.h"
 #include "storage/store_past.h"

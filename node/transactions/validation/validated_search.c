@@ -6,9 +6,9 @@
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/metrics/commandstats.h"
+#include "node/runtime/reply_scan.h"
 #include "node/search/search_page.h"
 #include "node/search/search_result.h"
-#include "node/server/util/reply_scan.h"
 #include "node/transactions/validation/floor.h"
 
 #define COMMAND_AT 4u

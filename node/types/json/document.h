@@ -8,7 +8,7 @@
 #ifndef KV_TYPES_JSON_DOCUMENT_H
 #define KV_TYPES_JSON_DOCUMENT_H
 
-#include "node/server/util/arena.h"
+#include "node/runtime/arena.h"
 
 #define DOCUMENT_DEPTH_MAX 128u
 #define DOCUMENT_ERROR_SIZE 192u

@@ -2,11 +2,11 @@
 
 #include "node/engine/memory/budget_size.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "raft/replica.h"
 #include "storage/base/mem.h"
 #include "tests/sim/mixed/mixed_inner.h"
-#include "node/server/util/sharding.h"
+#include "node/runtime/sharding.h"
 
 #define SAMPLE_MS 2u
 /* After a fault: 250 ms to reconnect, and the election timeout plus one second of docs/using/guarantees.md. */

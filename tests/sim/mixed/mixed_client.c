@@ -1,7 +1,7 @@
 /* mixed_client.c - the connections of the mixed workload: sends pipelines, and records their replies. */
 #include <stdio.h>
 
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define HEALTHY_PATIENCE_MS 10000u

@@ -6,7 +6,7 @@
 #ifndef KV_TESTS_SIM_MIXED_MIXED_FORM_H
 #define KV_TESTS_SIM_MIXED_MIXED_FORM_H
 
-#include "node/server/session/traits.h"
+#include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
 /* A key's number is its database times MIXED_NAMES plus its name. A set of keys has a bit for each number. */

@@ -8,7 +8,7 @@
 #include "node/engine/blocking.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
-#include "node/server/session/session.h"
+#include "node/session/session.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/format/long_name.h"

@@ -9,7 +9,7 @@
 
 #include "node/commands/command.h"
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define RANGE_REQUEST "KV.RANGE hot hou KEYS"

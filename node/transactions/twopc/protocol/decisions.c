@@ -2,7 +2,7 @@
 
 #include "node/engine/view.h"
 #include "node/pubsub/feeds/commit.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/transactions/twopc/protocol/decisions_inner.h"
 #include "storage/base/mem.h"
 

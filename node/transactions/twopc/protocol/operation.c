@@ -1,6 +1,6 @@
 #include "node/transactions/twopc/protocol/operation.h"
 
-#include "node/server/util/reply_scan.h"
+#include "node/runtime/reply_scan.h"
 
 #define OPERATION_HEAD_SIZE 11u
 #define RESULT_HEAD_SIZE 10u

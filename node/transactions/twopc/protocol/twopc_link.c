@@ -1,7 +1,7 @@
 #include "node/transactions/twopc/protocol/twopc_link.h"
 
 #include "node/engine/shard.h"
-#include "node/server/util/context.h"
+#include "node/runtime/context.h"
 #include "node/sharding/bus/shard_status.h"
 #include "storage/base/check.h"
 

@@ -2,8 +2,8 @@
 #ifndef KV_TRANSACTIONS_TWOPC_PROTOCOL_TWOPC_STATE_H
 #define KV_TRANSACTIONS_TWOPC_PROTOCOL_TWOPC_STATE_H
 
+#include "node/acl/user_cache.h"
 #include "node/engine/shard.h"
-#include "node/server/acl/user_cache.h"
 #include "node/transactions/twopc/protocol/twopc_link.h"
 
 #define TWOPC_RETRY_MS 100u

@@ -1,0 +1,287 @@
+#include "node/acl/users.h"
+
+#include "node/engine/shard.h"
+#include "node/metadata/bootstrap/sealed.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+#include "storage/format/reserved.h"
+
+#define PREFIX_SIZE (sizeof RESERVED_USER - 1)
+#define VERSION_KEY RESERVED_PREFIX "users"
+#define MAGIC 0x315352455355564bull /* "KVUSERS1" */
+#define SAVE_RETRY_MS 1000u
+
+/* ---- tables ----------------------------------------------------------------------------------------------- */
+
+/* Returns the index of the first user whose name is not less than @name. */
+static uint32_t lower_bound(const struct users_table *table, struct slice name)
+{
+    uint32_t low = 0;
+    uint32_t high = table->count;
+    while (low < high) {
+        const uint32_t middle = (low + high) / 2;
+        if (slice_compare(slice_text(table->list[middle]->name), name) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+static struct user *find(const struct users_table *table, struct slice name)
+{
+    const uint32_t at = lower_bound(table, name);
+    return at < table->count && slice_equal(slice_text(table->list[at]->name), name)
+               ? table->list[at]
+               : NULL;
+}
+
+bool users_table_add(struct users_table *table, struct user *user)
+{
+    const size_t size = sizeof(struct user *);
+    const uint32_t at = lower_bound(table, slice_text(user->name));
+    if (at < table->count && strcmp(table->list[at]->name, user->name) == 0) return false;
+    if (table->count % 64 == 0) table->list = mem_resize(table->list, (table->count + 64) * size);
+    memmove(table->list + at + 1, table->list + at, (table->count++ - at) * size);
+    table->list[at] = user;
+    return true;
+}
+
+void users_table_close(struct users_table *table)
+{
+    for (uint32_t i = 0; i < table->count; i++) user_destroy(table->list[i]);
+    mem_free(table->list);
+    *table = (struct users_table){0};
+}
+
+void users_init(struct users *users, const struct rules_commands *words)
+{
+    *users = (struct users){
+        .words = words,
+        .open = rules_read(words, slice_text(USER_DEFAULT), slice_text(RULES_OPEN))};
+}
+
+void users_close(struct users *users)
+{
+    users_table_close(&users->logged);
+    users_table_close(&users->configured);
+    user_destroy(users->open);
+}
+
+struct user *users_find_replicated(const struct users *users, struct slice name)
+{
+    if (users_are_unknown(users)) return NULL;
+    struct user *user = find(&users->logged, name);
+    return user == NULL && slice_equal(name, slice_text(USER_DEFAULT)) ? users->open : user;
+}
+
+static struct user *find_any(const struct users *users, struct slice name)
+{
+    struct user *user = find(&users->configured, name);
+    return user != NULL ? user : users_find_replicated(users, name);
+}
+
+struct user *users_find(const struct users *users, struct slice name)
+{
+    CHECK(!users->is_partial);
+    return find_any(users, name);
+}
+
+bool users_are_open(const struct users *users)
+{
+    const struct user *user = find_any(users, slice_text(USER_DEFAULT));
+    return user != NULL && user->is_on && user->is_nopass;
+}
+
+const struct user *users_next(const struct users *users, const char *name)
+{
+    const struct users_table *tables[] = {&users->logged, &users->configured};
+    const struct user *next = strcmp(name, USER_DEFAULT) < 0
+                                  ? users_find(users, slice_text(USER_DEFAULT))
+                                  : NULL;
+    for (uint32_t i = 0; i < 2; i++) {
+        const uint32_t at = lower_bound(tables[i], slice_of(name, strlen(name) + 1));
+        if (at == tables[i]->count) continue;
+        if (next == NULL || strcmp(tables[i]->list[at]->name, next->name) <= 0)
+            next = tables[i]->list[at];
+    }
+    return next;
+}
+
+/* ---- the file --------------------------------------------------------------------------------------------- */
+
+/* A user with unparsable rules is disabled. Returns NULL if @name is invalid. */
+static struct user *read_user(const struct users *users, struct slice name, struct slice rules)
+{
+    struct user *user = rules_read(users->words, name, rules);
+    return user != NULL ? user : rules_read(users->words, name, slice_text("off"));
+}
+
+static bool decode(struct users *users, struct slice body)
+{
+    struct reader reader = reader_of(body);
+    users->version = reader_u64(&reader);
+    while (!reader.bad && reader.at != reader.end) {
+        const uint64_t created_version = reader_u64(&reader);
+        const struct slice name = reader_sized(&reader);
+        const struct slice rules = reader_sized(&reader);
+        struct user *user = reader.bad ? NULL : read_user(users, name, rules);
+        if (user == NULL || !users_table_add(&users->logged, user)) {
+            user_destroy(user);
+            return false;
+        }
+        user->created_version = created_version;
+    }
+    return !reader.bad;
+}
+
+void users_open(struct users *users, struct disk *disk)
+{
+    struct buf bytes = {0};
+    struct slice body = {0};
+    uint32_t format = 0;
+    enum err err = disk_read_whole(disk, USERS_FILE, USERS_FILE_SIZE_MAX, &bytes);
+    if (err == OK) err = sealed_open(buf_slice(&bytes), MAGIC, 1, &format, &body);
+    if (err != ERR_NOT_FOUND && (err != OK || !decode(users, body)))
+        users->version = USERS_ANY_VERSION;
+    users->saved = users->version;
+    users->is_ahead = users->version > 0;
+    buf_close(&bytes);
+}
+
+enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table)
+{
+    struct buf bytes = {0};
+    sealed_begin(&bytes, MAGIC, 1);
+    buf_u64(&bytes, version);
+    for (uint32_t i = 0; i < table->count; i++) {
+        buf_u64(&bytes, table->list[i]->created_version);
+        buf_sized(&bytes, slice_text(table->list[i]->name));
+        buf_sized(&bytes, buf_slice(&table->list[i]->rules));
+    }
+    sealed_end(&bytes);
+    const enum err err = disk->replace(disk->context, USERS_FILE, buf_slice(&bytes));
+    buf_close(&bytes);
+    return err;
+}
+
+static void save(struct users *users, struct disk *disk, uint64_t now_ms)
+{
+    if (users->saved == users->version || now_ms < users->save_ms) return;
+    const enum err err = users_save(disk, users->version, &users->logged);
+    if (err == ERR_IO || err == ERR_READ_ONLY)
+        fatal(EXIT_DISK, "file " USERS_FILE ": %s", err_name(err));
+    if (err == OK) users->saved = users->version;
+    if (err != OK) users->save_ms = now_ms + SAVE_RETRY_MS;
+}
+
+/* ---- the log ---------------------------------------------------------------------------------------------- */
+
+static uint64_t number_of(const struct keydir_entry *entry)
+{
+    if (entry == NULL) return 0;
+    const struct keydir_info info = keydir_info(entry);
+    return info.is_inline && info.inline_value.size == 8 ? get_u64(info.inline_value.data) : 0;
+}
+
+/* Returns the user stored in @key, reusing the loaded user if its rules are unchanged. */
+static struct user *user_of(const struct users *users, struct slice key)
+{
+    const uint8_t *begin = key.data + PREFIX_SIZE;
+    const uint8_t *end = memchr(begin, 0, key.size - PREFIX_SIZE);
+    if (end == NULL) return NULL;
+    const struct slice name = slice_of(begin, (uint64_t)(end - begin));
+    const struct slice rules = slice_of(end + 1, key.size - PREFIX_SIZE - name.size - 1);
+    struct user *user = find(&users->logged, name);
+    if (user != NULL && slice_equal(buf_slice(&user->rules), rules)) return user;
+    return read_user(users, name, rules);
+}
+
+static void load(struct users *users, const struct keydir *keys)
+{
+    struct users_table table = {0};
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry = keydir_seek(keys, slice_of(RESERVED_USER, PREFIX_SIZE),
+                                                   &cursor);
+    for (; entry != NULL && reserved_is_user(keydir_info(entry).key);
+         entry = keydir_next(&cursor)) {
+        struct user *user = user_of(users, keydir_info(entry).key);
+        if (user == NULL) continue;
+        user->created_version = number_of(entry);
+        if (!users_table_add(&table, user) && find(&users->logged, slice_text(user->name)) != user)
+            user_destroy(user);
+    }
+    for (uint32_t i = 0; i < users->logged.count; i++) {
+        struct user **old = &users->logged.list[i];
+        if (find(&table, slice_text((*old)->name)) == *old) *old = NULL;
+    }
+    users_table_close(&users->logged);
+    users->logged = table;
+}
+
+bool users_follow(struct users *users, struct shard *shard, bool is_current, uint64_t now_ms)
+{
+    const struct keydir *keys = store_keys(shard->store);
+    const uint64_t version = number_of(
+        keydir_find(keys, slice_of(VERSION_KEY, sizeof VERSION_KEY - 1)));
+    const bool was_ahead = users->is_ahead;
+    users->is_ahead = version < users->version && !is_current;
+    const bool is_reloaded = !users->is_ahead && (was_ahead || version != users->version);
+    if (is_reloaded) {
+        load(users, keys);
+        users->version = version;
+        users->read = (struct head_read){0};
+    }
+    save(users, shard->disk, now_ms);
+    return is_reloaded;
+}
+
+bool users_have_capacity(const struct users *users, const struct user *before,
+                         const struct user *after)
+{
+    uint64_t size = after->rules.size;
+    if (before == NULL && users->logged.count >= USERS_MAX) return false;
+    /* "off" is longer than "on". */
+    if (before != NULL && size <= before->rules.size + 1) return true;
+    for (uint32_t i = 0; i < users->logged.count; i++) {
+        if (users->logged.list[i] != before) size += users->logged.list[i]->rules.size;
+    }
+    return size <= USERS_SIZE_MAX;
+}
+
+static void put_number(struct shard *shard, struct slice key, uint64_t number)
+{
+    uint8_t value[8];
+    put_u64(value, number);
+    shard_put_own(shard, key, slice_of(value, sizeof value));
+}
+
+void users_propose(const struct users *users, struct shard *shard, const struct user *before,
+                   const struct user *after)
+{
+    struct buf key = {0};
+    struct keydir_cursor cursor;
+    const char *name = before != NULL ? before->name : after->name;
+    buf_append(&key, RESERVED_USER, PREFIX_SIZE);
+    buf_append(&key, name, strlen(name) + 1);
+    if (before != NULL && before != users->open) {
+        /* Look up the stored key: another version may have formatted the rules differently. */
+        const struct keydir_entry *entry = keydir_seek(store_keys(shard->store), buf_slice(&key),
+                                                       &cursor);
+        CHECK(entry != NULL);
+        CHECK(reserved_is_user(keydir_info(entry).key));
+        shard_drop_own(shard, keydir_info(entry).key);
+    }
+    if (after != NULL) {
+        buf_append(&key, after->rules.data, after->rules.size);
+        put_number(shard, buf_slice(&key),
+                   before != NULL ? before->created_version : users->version + 1);
+    }
+    buf_close(&key);
+}
+
+void users_count_change(const struct users *users, struct shard *shard)
+{
+    put_number(shard, slice_of(VERSION_KEY, sizeof VERSION_KEY - 1), users->version + 1);
+}

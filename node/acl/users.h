@@ -1,0 +1,86 @@
+/* users.h - all users known to a node: the replicated users, and the users from its options, which take precedence.
+ *
+ * Replicated users are stored under reserved keys (storage/format/reserved.h). The rules are part of the key, so they
+ * are in the keydir and authentication never waits for the disk:
+ *
+ *     user:NAME \0 RULES    u64 the version that created the user
+ *     users                 u64 version: counts the changes
+ *
+ * The applied state moves backwards at startup and in a quarantine. The users must not, or a protected node would be
+ * open for a while. So the file `users` (node/metadata/bootstrap/sealed.h) holds the newest users that this node has
+ * seen, and they stay in force until the log catches up:
+ *
+ *     u64 version    for each user: u64 the version that created it, u32 size, name, u32 size, rules */
+#ifndef KV_ACL_USERS_H
+#define KV_ACL_USERS_H
+
+#include "node/acl/rules.h"
+#include "node/metadata/bootstrap/identity.h"
+#include "node/session/head.h"
+#include "storage/disk.h"
+
+#define USERS_MAX 4096u           /* Applies to the log and to the options separately. */
+#define USERS_SIZE_MAX (3u * MIB) /* Total bytes of rules, which a flush has to carry over. */
+#define USERS_FILE IDENTITY_USERS_FILE
+#define USERS_FILE_SIZE_MAX (2 * USERS_SIZE_MAX)
+#define USERS_ANY_VERSION UINT64_MAX /* Users exist, but this node does not know them. */
+
+struct shard;
+
+/* Sorted by name. */
+struct users_table {
+    struct user **list;
+    uint32_t count;
+};
+
+struct users {
+    const struct rules_commands *words;
+    struct users_table logged, configured;
+    bool is_partial;         /* Only core 0 has the `configured` users. */
+    struct user *open;       /* The default user, while the log has no user of that name. */
+    uint64_t version;        /* Version of `logged`, or USERS_ANY_VERSION. */
+    bool is_ahead;           /* `logged` is newer than the applied state. */
+    struct head_read read;   /* Asks for the leader's position while is_ahead is set. */
+    uint64_t saved, save_ms; /* The version in the file, and the earliest time to retry saving. */
+    uint64_t looked_index;   /* The applied index at the last check. */
+};
+
+void users_init(struct users *users, const struct rules_commands *words);
+void users_close(struct users *users);
+/* Reads the users file. A corrupt file yields USERS_ANY_VERSION. */
+void users_open(struct users *users, struct disk *disk);
+enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table);
+
+static inline bool users_are_unknown(const struct users *users)
+{
+    return users->version == USERS_ANY_VERSION;
+}
+/* Return NULL if the user does not exist or is currently unknown. The result is valid until users_follow() or
+ * users_configure() changes a user. Only core 0 may call users_find(): other cores get the rules with the request. */
+struct user *users_find(const struct users *users, struct slice name);
+struct user *users_find_replicated(const struct users *users, struct slice name);
+bool users_are_open(const struct users *users); /* The default user needs no password. */
+/* Returns the next user after @name in name order, or NULL at the end. Pass "" to start. */
+const struct user *users_next(const struct users *users, const char *name);
+
+/* Loads the users from the applied state, unless that is older and not known to be current (@is_current). Returns true
+ * if users changed. */
+bool users_follow(struct users *users, struct shard *shard, bool is_current, uint64_t now_ms);
+
+/* Leader only, while no other ACL change is in flight. Check and propose replacing @before with @after (NULL: no user),
+ * then count the change. */
+bool users_have_capacity(const struct users *users, const struct user *before,
+                         const struct user *after);
+void users_propose(const struct users *users, struct shard *shard, const struct user *before,
+                   const struct user *after);
+void users_count_change(const struct users *users, struct shard *shard);
+
+/* Replaces the configured users with those from requirepass and from @file, the contents of aclfile (users_file.c).
+ * ERR_INVALID: nothing changed, and @message holds the reason. */
+enum err users_configure(struct users *users, struct slice file, const char *requirepass,
+                         char *message);
+/* Takes ownership of @user. Returns false, without taking ownership, if the name already exists. */
+bool users_table_add(struct users_table *table, struct user *user);
+void users_table_close(struct users_table *table);
+
+#endif

@@ -1,0 +1,57 @@
+/* session_forward.h - a session's state for forwarding requests to the leader
+ * (node/replication/forwarding/forward.h). */
+#ifndef KV_SESSION_SESSION_FORWARD_H
+#define KV_SESSION_SESSION_FORWARD_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "node/session/pending.h"
+#include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
+
+struct session_forwarding {
+    struct pending_queue queue;
+    uint32_t unsent;     /* So many requests at the end of the queue are not sent yet. */
+    uint32_t epoch;      /* Grows with every retry: replies of an older one are ignored. */
+    uint64_t number;     /* Of the next request to send in this epoch. */
+    uint64_t answered;   /* Number of the next reply expected in this epoch. */
+    uint64_t popped;     /* Requests that have left the queue, in all epochs. */
+    uint64_t node;       /* Where the requests went. */
+    uint64_t moved_ms;   /* When the first of them was sent, or the last reply came. */
+    uint64_t lost_ms;    /* Since when that node is not the leader; 0: it is. */
+    uint64_t losses;     /* forwarding.losses when this epoch began. */
+    uint64_t bytes;      /* Size of the replies received in this epoch. */
+    uint64_t credit;     /* How much of that the leader knows the client to have taken. */
+    uint64_t retry_ms;   /* The requests are not sent again before then; 0: no retry is due. */
+    uint64_t failing_ms; /* Since when the leader rejects the first request; 0: it does not. */
+};
+
+/* A worker's latest request that this node executed as the leader, kept in case the node is deposed before it replies
+ * (node/replication/forwarding/relay.h). */
+struct session_retained {
+    struct buf request;
+    uint64_t reply_begin; /* Position of its reply in the output. */
+    uint64_t term;
+    bool is_ordinary, is_exec; /* As in struct blocked. */
+};
+
+/* What the node has learned about the client, which decides how its commands are forwarded. */
+struct session_client {
+    uint64_t protocol_position; /* The output from here on is in the current RESP version. */
+    bool is_worker;     /* It waits out a loss of quorum (node/replication/forwarding/workers.h). */
+    bool may_be_worker; /* is_worker is set, or the connection has named its library. */
+    bool is_probed, knows_leader; /* The probe is sent, and its result (node/replication/role.h). */
+    bool is_routed; /* An upstream session that serves a router (node/sharding/router/routed.h). */
+    bool is_split;  /* It serves one shard's part of a range query or feed of that router. */
+    uint32_t
+        job_credit; /* Bytes that it may write to a full database (node/engine/memory/growth.h). */
+    uint64_t workers_version; /* workers.version when it was last found not to be a worker. */
+    struct handoff
+        *handoff; /* It has its client's socket (node/sharding/router/handoff.h); NULL: no. */
+    struct session_retained retained;
+    uint64_t id;                /* CLIENT ID (client_id.h); 0 unless it is a SESSION_CLIENT. */
+    struct hashtable_node link; /* In sessions.clients. */
+};
+
+#endif

@@ -1,0 +1,36 @@
+/* session_route.h - the part of a client's routing state (node/sharding/router/router.h) that other modules read. */
+#ifndef KV_SESSION_SESSION_ROUTE_H
+#define KV_SESSION_SESSION_ROUTE_H
+
+#include "node/session/session.h"
+
+/* What the only pending command may wait for. */
+enum route_wait { ROUTE_RUNS, ROUTE_POPS, ROUTE_LOCKS, ROUTE_REPLICATES };
+
+struct route {
+    struct pending_queue queue; /* The commands that each go to one shard. */
+    uint32_t pending_count; /* Routed commands without a complete reply. A handoff counts as one. */
+    enum route_wait wait;
+    uint64_t since_ms; /* When that wait began. */
+    bool is_streaming; /* The output ends within a reply, so push messages must be held. */
+    bool is_stalled;   /* The router waits for the client to read its output. */
+    bool is_pipe;      /* During a handoff, this core parses no input. */
+};
+
+static inline bool session_is_routing(const struct session *session)
+{
+    return session->route != NULL && session->route->pending_count > 0;
+}
+
+/* True while a reply from another node or shard must precede any that this core makes. */
+static inline bool session_awaits_replies(const struct session *session)
+{
+    return session_is_forwarding(session) || session_is_routing(session);
+}
+
+static inline enum route_wait session_route_wait(const struct session *session)
+{
+    return session->route != NULL ? session->route->wait : ROUTE_RUNS;
+}
+
+#endif
