@@ -113,7 +113,7 @@ enum wire_type {
     WIRE_PUBSUB_ACK = 102,
     /* Key accesses, for eviction, see node/engine/touches.h. */
     WIRE_TOUCHES = 104,
-    /* A message between shards, see node/sharding/bus/bus.h. */
+    /* A message between shards, see node/replication/bus/bus.h. */
     WIRE_BUS = 105,
     /* Requests to all nodes, from WIRE_LEVEL_CHUNKS on, see node/replication/fanout.h. */
     WIRE_FANOUT = 107,

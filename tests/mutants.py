@@ -53,7 +53,7 @@ MUTANTS = [
     ),
     (
         "config: CONFIG SET replies before the value is stored",
-        "node/commands/server/cmd_config_cluster.c",
+        "node/server/commands/cmd_config_cluster.c",
         "fanout_may_wait(eval) && !is_stored(eval)",
         "false && !is_stored(eval)",
         ["test_cmd_config"],
@@ -165,7 +165,7 @@ MUTANTS = [
     ),
     (
         "blocks: a read at an old revision uses the newest blocks",
-        "node/engine/ranges/query_subkeys.c",
+        "node/commands/ranges/query_subkeys.c",
         "subkeys->revision, element_prefix(",
         "at < 2 ? subkeys->revision : store_newest_revision(query->core->shard->store), element_prefix(",
         ["test_blocks"],
@@ -433,7 +433,7 @@ MUTANTS = [
     ),
     (
         "jobs: corruption splits a script",
-        "node/scripting/eval_script_host.c",
+        "node/transactions/scripting/eval_script_host.c",
         "if (part->failure == EVAL_NO_FAILURE ||",
         "if (part->failure != EVAL_REJECTED ||",
         ["test_atomic"],
@@ -531,7 +531,7 @@ MUTANTS = [
     ),
     (
         "query: the elements of a rolled key are read before the commit record",
-        "node/engine/ranges/query_subkeys.c",
+        "node/commands/ranges/query_subkeys.c",
         "if (info->revision > query->revision)",
         "if (false)",
         ["test_large_history"],
@@ -764,21 +764,21 @@ MUTANTS = [
     ),
     (
         "history: a change is left out",
-        "node/engine/ranges/query_history.c",
+        "node/commands/ranges/query_history.c",
         "        query->next = has_jump ? revision_index(previous) : query->next - 1;\n",
         "        query->next = has_jump ? revision_index(previous) - 1 : query->next - 1;\n",
         ["sim", "test_query"],
     ),
     (
         "history: it does not wait for what was acknowledged",
-        "node/engine/ranges/query.c",
+        "node/commands/ranges/query.c",
         "    if (state == READINDEX_WAITS) return QUERY_MORE;\n",
         "",
         ["sim"],
     ),
     (
         "past: the time that is left is counted from now",
-        "node/engine/ranges/query.c",
+        "node/commands/ranges/query.c",
         "moment_left(query->past->keys.now, info->expiry_ms)",
         "moment_left(query->core->shard->now, info->expiry_ms)",
         ["sim"],

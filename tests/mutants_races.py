@@ -41,7 +41,7 @@ MUTANTS = [
      "tracking_changed(core, key, 0);", "(void)key;", MORE_SEEDS),
     ("races, cache: an invalidation waits for a scan that has no output yet", "node/pubsub/push.c",
      " && session->head.has_query_output", "", ["test_tracking"]),
-    ("races, cache: an invalidation waits for a short reply in slices", "node/engine/ranges/query.c",
+    ("races, cache: an invalidation waits for a short reply in slices", "node/commands/ranges/query.c",
      "size >= CHANNEL_WINDOW_SIZE", "size > 0", ["scenarios twopc_tracking.invalidation_overtakes_a_short"]),
     ("races, cache: a stopping node dismisses a client whose reply is held", "node/server/drain.c",
      "if (reply_holds_delays(&core->sessions->reply_holds, session)) continue;", "", ["test_tracking"]),

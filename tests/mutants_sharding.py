@@ -65,7 +65,7 @@ MUTANTS = [
     ),
     (
         "shards, foreign keys: KEYS lists them",
-        "node/engine/ranges/query.c",
+        "node/commands/ranges/query.c",
         " || ownership_is_foreign(eval->shard, query->database, info.key)",
         "",
         ["scenarios reshard.target_neither"],
@@ -248,7 +248,7 @@ MUTANTS = [
     ),
     (
         "ownership: KEYS continues across a migration",
-        "node/engine/ranges/query.c",
+        "node/commands/ranges/query.c",
         "query->kind == QUERY_KEYS && query_restart",
         "false && query_restart",
         ["test_ownership"],

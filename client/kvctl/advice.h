@@ -1,5 +1,5 @@
 /* advice.h - derives placement rules, and moves of busy hash slots, from sampled commands
- * (node/monitoring/metrics/key_samples.h). It does no I/O. A command "crosses" if its keys have several slots. */
+ * (node/metrics/key_samples.h). It does no I/O. A command "crosses" if its keys have several slots. */
 #ifndef KV_KVCTL_ADVICE_H
 #define KV_KVCTL_ADVICE_H
 

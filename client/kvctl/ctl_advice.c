@@ -10,7 +10,7 @@
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/monitoring/metrics/key_samples.h"
+#include "node/metrics/key_samples.h"
 #include "storage/base/mem.h"
 
 #define REPLICA_TIMEOUT_MS 3000

@@ -17,8 +17,8 @@
 #include "client/kvctl/ctl_shard.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
-#include "node/commands/server/cmd_member_parked.h"
 #include "node/replication/membership/member_successor.h"
+#include "node/server/commands/cmd_member_parked.h"
 #include "storage/base/input.h"
 
 #define POLL_MS 200     /* polling interval for the member list */

@@ -21,10 +21,10 @@ kv_hot(node/engine eval eval_cache eval_chunks eval_reply eval_value expiry gc o
 kv_hot(node/engine/batch batch fetch prepare)
 kv_hot(node/engine/gc gc_turn)
 kv_hot(node/engine/jobs task)
-kv_hot(node/engine/ranges query)
+kv_hot(node/commands/ranges query)
 kv_hot(node/engine/run shard_run)
 kv_hot(node/engine/slots ownership_guard)
-kv_hot(node/monitoring/metrics latency_monitor)
+kv_hot(node/metrics latency_monitor)
 kv_hot(node/pubsub pubsub_notify)
 kv_hot(node/pubsub/feeds feed)
 kv_hot(node/replication leader readindex)
@@ -34,7 +34,7 @@ kv_hot(node/resp resp)
 kv_hot(node/server core core_access core_client core_dispatch core_forward core_peer core_session core_sharding where)
 kv_hot(node/session preparse session sessions)
 kv_hot(node/runtime arena reply_scan)
-kv_hot(node/sharding/bus bus channel shard_status)
+kv_hot(node/replication/bus bus channel shard_status)
 kv_hot(node/sharding/router handoff router router_dispatch router_handoff router_queue router_table router_upstream
   target)
 kv_hot(node/transactions/twopc twopc)
@@ -56,7 +56,7 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still
   # runs on any processor.
   file(GLOB tuned_sources node/commands/data/*.c node/engine/jobs/job*.c node/engine/jobs/write_set*.c
-    node/engine/locks/intents*.c node/scripting/*.c node/scripting/*/*.c node/transactions/*.c
+    node/engine/locks/intents*.c node/transactions/scripting/*.c node/transactions/scripting/*/*.c node/transactions/*.c
     node/transactions/planner/*.c node/transactions/twopc/*.c node/transactions/twopc/protocol/*.c node/types/*.c
     storage/index/*.c)
   set_property(SOURCE ${hot_sources} ${tuned_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)

@@ -21,7 +21,7 @@ struct session;
 enum login_method {
     LOGIN_NOPASS,        /* No credentials were presented. Valid while the user is nopass. */
     LOGIN_AUTHENTICATED, /* Authenticated by password or certificate. Valid while the user is on. */
-    LOGIN_SYSTEM,        /* A core acts on its own behalf (node/sharding/bus/rpc.h). */
+    LOGIN_SYSTEM,        /* A core acts on its own behalf (node/replication/bus/rpc.h). */
 };
 
 struct login {

@@ -3,12 +3,12 @@
 #include <inttypes.h>
 
 #include "node/acl/login.h"
+#include "node/commands/multi/txn.h"
 #include "node/engine/blocking.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/runtime/context.h"
 #include "node/session/session.h"
-#include "node/transactions/multi/txn.h"
 #include "raft/peer.h"
 
 #define FLAGS_SIZE 16u

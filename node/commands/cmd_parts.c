@@ -4,11 +4,11 @@
 
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
+#include "node/commands/multi/txn.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
 #include "node/engine/jobs/write_set.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 

@@ -1,5 +1,6 @@
 #include "node/commands/cmd_tracking.h"
 
+#include "node/commands/multi/txn.h"
 #include "node/commands/within.h"
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/shard.h"
@@ -7,7 +8,6 @@
 #include "node/pubsub/tracking/tracking.h"
 #include "node/runtime/context.h"
 #include "node/session/sessions.h"
-#include "node/transactions/multi/txn.h"
 
 #define ANY_DATABASE ((1u << SPACE_DATABASES) - 1)
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "node/commands/manual.h"
-#include "node/transactions/multi/txn.h"
+#include "node/commands/multi/txn.h"
 #include "storage/base/check.h"
 
 #define COMMAND(name, function, ...) void function(struct eval *eval);

@@ -2,11 +2,11 @@
 
 #include "node/config/config.h"
 #include "node/monitoring/shard_view.h"
+#include "node/replication/bus/topology.h"
 #include "node/replication/membership/autopilot_state.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/topology.h"
 
 enum autopilot_mode autopilot_view_mode(const struct core *core)
 {

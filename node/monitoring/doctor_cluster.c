@@ -7,6 +7,7 @@
 #include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/shard_view.h"
+#include "node/replication/bus/topology.h"
 #include "node/replication/leader.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/replication/membership/member_reconcile.h"
@@ -15,7 +16,6 @@
 #include "node/replication/peering.h"
 #include "node/replication/skew.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/topology.h"
 
 #define SILENT_MS 3000u
 #define SILENT_HEARTBEATS 10u

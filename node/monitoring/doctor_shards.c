@@ -8,9 +8,9 @@
 #include "node/metadata/map/shard_loss.h"
 #include "node/monitoring/autopilot_view.h"
 #include "node/monitoring/shard_view.h"
+#include "node/replication/bus/topology.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/topology.h"
 #include "storage/base/hash.h"
 
 #define REPLICAS_WANTED 3u

@@ -3,11 +3,11 @@
 #include "node/engine/shard.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/bus/topology.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/replication/membership/member_shards.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/shard_status.h"
-#include "node/sharding/bus/topology.h"
 
 #define ZONES_NEEDED 3u /* Of two zones, one has at least half of the voters. */
 #define ADVICE                                                                                     \

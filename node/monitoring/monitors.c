@@ -5,9 +5,9 @@
 
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
+#include "node/replication/bus/bus.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/bus.h"
 #include "storage/base/mem.h"
 
 #define RENEW_MS 500u

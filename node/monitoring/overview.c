@@ -15,13 +15,13 @@
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/undo_view.h"
 #include "node/monitoring/vitals.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/bus/topology.h"
+#include "node/replication/discovery/advertise.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/server/discovery/advertise.h"
 #include "node/session/user.h"
-#include "node/sharding/bus/shard_status.h"
-#include "node/sharding/bus/topology.h"
 
 #define LAGGING_MS 1000u
 

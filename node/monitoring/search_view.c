@@ -3,11 +3,11 @@
 #include <stdlib.h>
 
 #include "node/monitoring/shard_view.h"
+#include "node/replication/bus/topology.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
 #include "node/search/indexer.h"
 #include "node/search/search.h"
-#include "node/sharding/bus/topology.h"
 #include "storage/base/hash.h"
 #include "storage/base/json.h"
 

@@ -6,10 +6,10 @@
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/pins.h"
 #include "node/engine/shard.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/bus/topology.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
-#include "node/sharding/bus/topology.h"
 #include "storage/base/mem.h"
 
 #define REPORT_TTL_MS 10000u

@@ -5,8 +5,8 @@
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/shard_view.h"
+#include "node/replication/bus/topology.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/topology.h"
 
 #define RETRY_MS 10000u
 #define REPORT_TTL_MS 10000u

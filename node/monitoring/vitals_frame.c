@@ -24,7 +24,7 @@ enum field {
     FIELD_WANT = 8,
     FIELD_POINTS = 9,
     FIELD_HTTP = 10,
-    /* 11 is taken by node/scripting/cache/scripts.c, and 12 by node/monitoring/metrics/workload.c. */
+    /* 11 is taken by node/commands/script_cache/scripts.c, and 12 by node/metrics/workload.c. */
 };
 
 /* ---- writing -------------------------------------------------------------------------------------------- */

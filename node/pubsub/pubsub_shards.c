@@ -3,12 +3,12 @@
 #include "node/engine/shard.h"
 #include "node/metadata/map/shard_map.h"
 #include "node/pubsub/pubsub_inner.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/server/discovery/slot_share.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
-#include "node/sharding/bus/shard_status.h"
 #include "storage/base/mem.h"
 
 #define WINDOW_SIZE (1u * MIB)

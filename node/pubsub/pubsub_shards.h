@@ -15,7 +15,7 @@
 #ifndef KV_PUBSUB_PUBSUB_SHARDS_H
 #define KV_PUBSUB_PUBSUB_SHARDS_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 
 struct pubsub_message;
 

@@ -1,14 +1,14 @@
 #include "node/replication/role.h"
 
 #include "node/engine/shard.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/bus/topology.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/workers.h"
 #include "node/replication/leader.h"
 #include "node/replication/ping.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
-#include "node/sharding/bus/topology.h"
 
 #define PROBE_NAME "\r\nPROBE"
 #define PROBE_DELAY_MS 50u    /* Time for the client's connection to the leader to arrive. */

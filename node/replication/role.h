@@ -1,7 +1,7 @@
 /* role.h - the replication role that ROLE, INFO and HELLO report to a connection.
  *
  * On the standalone port every node accepts writes, so every node is a master: many clients do not write to a replica.
- * On the cluster port only the leader is, or the masters of node/sharding/bus/topology.h.
+ * On the cluster port only the leader is, or the masters of node/replication/bus/topology.h.
  *
  * Valkey GLIDE in standalone mode connects to all its addresses at once, sends INFO to each, and requires exactly one
  * master. A follower must be a replica if the client also has the leader's address, and a master if it does not. Before

@@ -1,6 +1,7 @@
 #include "node/server/abandon.h"
 
-#include "node/engine/ranges/query.h"
+#include "node/commands/multi/txn.h"
+#include "node/commands/ranges/query.h"
 #include "node/engine/session_head.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
@@ -8,9 +9,8 @@
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
-#include "node/sharding/router/txn_large.h"
-#include "node/transactions/multi/txn.h"
 #include "node/sharding/router/router_search.h"
+#include "node/sharding/router/txn_large.h"
 
 /* A pause of the process between reading a request and reading its FIN must not look like a timeout. */
 #define ELAPSED_MS_MAX (DEPARTURE_STALL_MS / 2)

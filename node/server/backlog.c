@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "node/commands/server/cmd_discovery.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
 #include "node/server/output_stall.h"
 #include "node/sharding/router/router.h"

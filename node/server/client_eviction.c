@@ -2,15 +2,15 @@
 
 #include <inttypes.h>
 
-#include "node/commands/server/cmd_discovery.h"
+#include "node/commands/multi/txn.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/runtime/context.h"
 #include "node/runtime/counters.h"
 #include "node/runtime/logger.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/session/buffers.h"
 #include "node/session/session_route.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
 
 #define CLIENT_SIZE_MIN (16u * KIB) /* A smaller client is never evicted. */

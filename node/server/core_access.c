@@ -1,9 +1,9 @@
 /* core_access.c - ACL work in the event loop: applies user changes to sessions and limits unauthenticated clients. */
 #include "node/commands/access.h"
-#include "node/commands/server/cmd_discovery.h"
 #include "node/config/exposure.h"
+#include "node/replication/bus/channel.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
-#include "node/sharding/bus/channel.h"
 #include "node/sharding/router/router.h"
 
 #define UNAUTHENTICATED_SHARE 4u /* Unauthenticated clients may use 1/4 of all connections. */

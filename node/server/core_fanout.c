@@ -1,5 +1,5 @@
 /* core_fanout.c - dispatches the requests of other nodes (node/replication/fanout.h). */
-#include "node/commands/server/cmd_client_peers.h"
+#include "node/server/commands/cmd_client_peers.h"
 #include "node/server/core_inner.h"
 #include "node/sharding/global/global_options.h"
 

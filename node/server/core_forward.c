@@ -2,15 +2,15 @@
 #include "node/commands/barrier.h"
 #include "node/commands/cmd_parts.h"
 #include "node/commands/getkeys.h"
-#include "node/commands/server/cmd_acl.h"
-#include "node/commands/server/cmd_member_parked.h"
+#include "node/commands/multi/txn.h"
 #include "node/engine/databases.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/server/commands/cmd_acl.h"
+#include "node/server/commands/cmd_member_parked.h"
 #include "node/server/core_inner.h"
 #include "node/session/session_route.h"
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
-#include "node/transactions/multi/txn.h"
 
 #define FORWARD_COUNT_MAX 2048u
 #define RELAYED_WRITE_SIZE_MAX (256u * KIB)

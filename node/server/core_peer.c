@@ -2,11 +2,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/metrics/status.h"
+#include "node/metrics/workload.h"
 #include "node/monitoring/finding.h"
-#include "node/monitoring/metrics/status.h"
-#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/vitals.h"
+#include "node/replication/bus/bus.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/replication/membership/addresses.h"
@@ -15,7 +16,6 @@
 #include "node/replication/rejoin.h"
 #include "node/server/abandon.h"
 #include "node/server/core_inner.h"
-#include "node/sharding/bus/bus.h"
 #include "raft/handshake.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"

@@ -6,9 +6,9 @@
 #include "node/commands/audited.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
+#include "node/replication/discovery/advertise.h"
 #include "node/resp/slot.h"
 #include "node/server/core_inner.h"
-#include "node/server/discovery/advertise.h"
 #include "node/sharding/router/router.h"
 #include "storage/base/check.h"
 

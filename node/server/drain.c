@@ -1,12 +1,12 @@
 #include "node/server/drain.h"
 
 #include "node/commands/barrier.h"
-#include "node/commands/server/cmd_discovery.h"
+#include "node/commands/multi/txn.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
-#include "node/transactions/multi/txn.h"
 
 static bool has_all_replies(const struct session *session)
 {

@@ -2,11 +2,11 @@
 
 #include "node/acl/login.h"
 #include "node/commands/access.h"
-#include "node/commands/server/cmd_discovery.h"
+#include "node/replication/bus/channel.h"
 #include "node/server/abandon.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/server/core.h"
 #include "node/session/session.h"
-#include "node/sharding/bus/channel.h"
 
 static struct session *open_session(struct core *core, const struct channel_event *event)
 {

@@ -1,5 +1,5 @@
 /* upstream.h - upstream sessions: the sessions whose connection is a channel from another core
- * (node/sharding/bus/channel.h). */
+ * (node/replication/bus/channel.h). */
 #ifndef KV_SERVER_UPSTREAM_H
 #define KV_SERVER_UPSTREAM_H
 

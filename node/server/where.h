@@ -9,7 +9,7 @@
 enum where {
     /* On this node. */
     WHERE_LOCAL,   /* The command concerns this node or the connection. */
-    WHERE_SLICES,  /* Reads the applied state in slices (node/engine/ranges/query.h). */
+    WHERE_SLICES,  /* Reads the applied state in slices (node/commands/ranges/query.h). */
     WHERE_LEADER,  /* This node is the leader. */
     WHERE_APPLIED, /* Reads the applied state as it is, possibly stale. */
     WHERE_INDEXED, /* Reads the applied state after a read index (node/replication/readindex.h). */

@@ -79,7 +79,7 @@ struct head_slots {
     uint8_t database, hint; /* Of a redirect. */
     bool is_sampled, has_sample, is_crossing; /* For the count of cross-slot commands. */
     bool is_partial;                          /* A flush applies only to the slots of this shard. */
-    /* For a script without keys on the Cluster port (node/server/discovery/slot_share.h). */
+    /* For a script without keys on the Cluster port (node/replication/discovery/slot_share.h). */
     bool has_no_share;       /* It fails if it uses a command on all keys. */
     uint64_t skipped_shards; /* Such commands skip these. */
     uint64_t until_ms;       /* End of the wait for a slot that is about to arrive. */
@@ -103,7 +103,7 @@ struct head {
     uint8_t shard_hint;      /* With is_wrong_shard: the probable owner, or SHARD_NONE. */
     struct kvlock_waiter *lock;  /* Waiting in KV.LOCK (kvlock.h); NULL: not. */
     struct blocked *blocked;     /* Waiting for an element (blocking.h); NULL: not. */
-    struct query *query;         /* Executing in slices (node/engine/ranges/query.h); NULL: not. */
+    struct query *query;         /* Executing in slices (node/commands/ranges/query.h); NULL: not. */
     struct head_acks acks;       /* Waiting for followers. */
     struct head_read read;       /* Waiting for the log entries that the read must see. */
     struct head_publish publish; /* Waiting for message delivery. */

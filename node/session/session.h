@@ -51,7 +51,7 @@ enum session_mute {
 
 enum session_kind {
     SESSION_CLIENT,   /* A socket of this node. */
-    SESSION_UPSTREAM, /* A channel from another core (node/sharding/bus/channel.h). */
+    SESSION_UPSTREAM, /* A channel from another core (node/replication/bus/channel.h). */
     SESSION_PROXY, /* The leader's side of a session of another node (node/replication/forwarding/proxy.h). */
     SESSION_PARTICIPANT, /* This shard's part of a transaction that another shard coordinates. */
 };
@@ -98,7 +98,7 @@ struct session {
     uint8_t kind;     /* enum session_kind */
     bool is_followed; /* One of its requests is timed (node/monitoring/stages.h). */
     bool
-        is_internal; /* The client is on the members' network (node/server/discovery/advertise.h). */
+        is_internal; /* The client is on the members' network (node/replication/discovery/advertise.h). */
     uint8_t protocol; /* RESP version: 2 or 3. */
     uint8_t database; /* As the client names it (node/engine/databases.h). */
     uint8_t mode;     /* enum client_mode */
@@ -120,7 +120,7 @@ struct session {
     const char *last_command, *last_part; /* The command and subcommand, for CLIENT LIST. */
 
     struct push *push;   /* Push messages (node/pubsub/push.h); NULL: none. */
-    struct txn *txn;     /* MULTI and WATCH (node/transactions/multi/txn.h); NULL: neither. */
+    struct txn *txn;     /* MULTI and WATCH (node/commands/multi/txn.h); NULL: neither. */
     struct route *route; /* node/sharding/router/router.h; NULL: it uses only shard 0, directly. */
 
     /* Input. */

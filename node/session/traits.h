@@ -50,7 +50,7 @@ enum command_flag {
     /* Access control. */
     /* May be written to the audit log, or contain a password (node/commands/audited.h). */
     CMD_AUDITED = 1 << 19,
-    CMD_INTERNAL = 1 << 27, /* Only for the system user (node/sharding/bus/rpc.h). */
+    CMD_INTERNAL = 1 << 27, /* Only for the system user (node/replication/bus/rpc.h). */
     /* How the command's function runs. */
     CMD_TASK = 1 << 20,     /* As a task (task.h). */
     CMD_NO_TOUCH = 1 << 26, /* Its lookups do not count as accesses for eviction (touches.h). */
@@ -166,7 +166,7 @@ enum merge_kind {
 /* What the first argument of a COMMAND_SCRIPT is. */
 enum command_script { SCRIPT_NONE, SCRIPT_BY_TEXT, SCRIPT_BY_SHA, SCRIPT_BY_FUNCTION };
 
-/* What a command reads when it executes in slices (node/engine/ranges/query.h). Callers that cannot wait use the
+/* What a command reads when it executes in slices (node/commands/ranges/query.h). Callers that cannot wait use the
  * command's function instead. */
 enum command_query {
     QUERY_NONE,
@@ -182,13 +182,13 @@ enum command_kind {
     COMMAND_ORDINARY,
     COMMAND_WATCH,
     COMMAND_EXEC,
-    COMMAND_TRANSACTION, /* What EXEC becomes (node/transactions/multi/txn.h). */
+    COMMAND_TRANSACTION, /* What EXEC becomes (node/commands/multi/txn.h). */
     COMMAND_PUBLISH,
     COMMAND_SCRIPT, /* The third argument is the number of keys, which follow it. */
     COMMAND_KV_TXN,
     COMMAND_KV_ONCE,
     /* The replicated part of the command with its public name: ACL SETUSER and DELUSER
-     * (node/commands/server/cmd_acl.h), or CONFIG SET (node/commands/server/cmd_config_cluster.h). */
+     * (node/server/commands/cmd_acl.h), or CONFIG SET (node/server/commands/cmd_config_cluster.h). */
     COMMAND_ACL_CHANGE,
 };
 

@@ -2,6 +2,7 @@
 #include "node/transactions/cmd_watch.h"
 
 #include "node/commands/command.h"
+#include "node/commands/multi/txn.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
@@ -10,7 +11,6 @@
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
 #include "node/session/session.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/store_past.h"
 
 /* Older leaders report only 0 for an absent key, and this for a key in flight. Real revisions are higher. */

@@ -9,12 +9,12 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
-#include "node/monitoring/metrics/commandstats.h"
+#include "node/metrics/commandstats.h"
 #include "node/runtime/context.h"
-#include "node/scripting/eval_script.h"
 #include "node/transactions/cmd_txn.h"
 #include "node/transactions/eval_nested.h"
 #include "node/transactions/planner/planner.h"
+#include "node/transactions/scripting/eval_script.h"
 
 #define PART_UNITS 4u
 #define FLUSH_STEP 64u

@@ -12,7 +12,7 @@
 
 #include "node/commands/flushes.h"
 #include "node/engine/jobs/write_set.h"
-#include "node/monitoring/metrics/commandstats.h"
+#include "node/metrics/commandstats.h"
 #include "node/monitoring/monitors.h"
 
 struct eval_job {

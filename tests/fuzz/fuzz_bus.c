@@ -2,8 +2,8 @@
  * keyspace events, snapshots of global keys and two-phase commits. Nothing may crash, and no upstream session or
  * distributed job may remain once the peer is gone. */
 #include "node/engine/slots/ownership.h"
+#include "node/replication/bus/channel_inner.h"
 #include "node/server/core_inner.h"
-#include "node/sharding/bus/channel_inner.h"
 #include "node/sharding/global/global_keys.h"
 #include "node/sharding/router/routed.h"
 #include "node/transactions/twopc/protocol/operation.h"

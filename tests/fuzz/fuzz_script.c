@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define ARGS_MAX 16u
 #define COMMANDS_MAX 24
 
-/* One script for each thing that scripts do here (node/scripting/cache/lock_scripts.c). */
+/* One script for each thing that scripts do here (node/commands/script_cache/lock_scripts.c). */
 static const char *const shas[] = {
     "c3f8721cbb97f72bc19e972846bd7aaf91901658", "a4e8783852e6b949f9ef3a97212805108459a890",
     "1cac51482acf5858da00f6d685d68f886cd6b6b2", "96da70f7716f27d278a5218544df37fd8b0a5e4c",

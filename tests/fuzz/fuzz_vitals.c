@@ -4,8 +4,8 @@
  * bytes also serve as a shard's report of its search indexes. */
 #include "client/kvctl/ctl_top.h"
 #include "node/acl/users.h"
+#include "node/metrics/workload.h"
 #include "node/monitoring/doctor.h"
-#include "node/monitoring/metrics/workload.h"
 #include "node/monitoring/overview.h"
 #include "node/monitoring/search_view.h"
 #include "node/monitoring/shard_view.h"

@@ -4,8 +4,8 @@
 #define KV_TESTS_NODE_OWNERSHIP_FIXTURE_H
 
 #include "node/commands/command.h"
+#include "node/commands/ranges/query.h"
 #include "node/engine/gc/ownership_split.h"
-#include "node/engine/ranges/query.h"
 #include "node/engine/run/shard_run.h"
 #include "node/engine/session_head.h"
 #include "node/engine/slots/ownership.h"

@@ -1,6 +1,6 @@
 /* Channels between cores: delivery, flow control, permissions, and what each kind of failure reports. */
-#include "node/sharding/bus/channel_inner.h"
-#include "node/sharding/bus/rpc.h"
+#include "node/replication/bus/channel_inner.h"
+#include "node/replication/bus/rpc.h"
 #include "node/sharding/global/global_keys.h"
 #include "tests/node/trio.h"
 

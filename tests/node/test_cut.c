@@ -1,6 +1,6 @@
 /* Tests of consistent cuts, and of the check that each slot comes from exactly one shard. */
-#include "node/commands/server/cut_round.h"
 #include "node/engine/slots/slot_owners.h"
+#include "node/server/commands/cut_round.h"
 #include "storage/base/mem.h"
 #include "tests/test.h"
 

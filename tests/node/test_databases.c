@@ -2,7 +2,7 @@
  * after a start and under another leader. */
 #include "node/engine/databases.h"
 
-#include "node/transactions/multi/txn.h"
+#include "node/commands/multi/txn.h"
 #include "storage/index/keydir_entry.h"
 #include "tests/node/trio.h"
 

@@ -1,5 +1,5 @@
 /* test_eval.c - scripts as commands: what is kept of them, their limits, and long ones beside other clients. */
-#include "node/scripting/cache/scripts.h"
+#include "node/commands/script_cache/scripts.h"
 #include "storage/base/prng.h"
 #include "storage/base/sha1.h"
 #include "tests/node/turn_fixture.h"

@@ -1,6 +1,6 @@
 /* Tests of commands on their way to the leader and of what happens when the way breaks. */
-#include "node/commands/server/cmd_discovery.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 

@@ -1,5 +1,5 @@
 /* Tests of key_samples.h: which keys a sample has, its bounds, and who may see it. */
-#include "node/monitoring/metrics/key_samples.h"
+#include "node/metrics/key_samples.h"
 
 #include "node/acl/login.h"
 #include "tests/node/core_fixture.h"

@@ -1,5 +1,5 @@
 /* Tests of the table of figures: what INFO and /metrics tell by which names. */
-#include "node/monitoring/metrics/metrics.h"
+#include "node/metrics/metrics.h"
 #include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 

@@ -1,5 +1,5 @@
 /* test_ownership.c - the record of a shard's slots, and what it means for commands. */
-#include "node/engine/ranges/query_inner.h"
+#include "node/commands/ranges/query_inner.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/resp/slot.h"
 #include "tests/node/ownership_fixture.h"

@@ -1,7 +1,7 @@
 /* An upstream session has the login that its router sends, and no other. A node of release 0.3 passes a client's bytes
  * to it unparsed after KV.ROUTE, as these channels do. */
 #include "node/commands/command.h"
-#include "node/sharding/bus/channel.h"
+#include "node/replication/bus/channel.h"
 #include "node/sharding/router/routed.h"
 #include "tests/node/trio.h"
 

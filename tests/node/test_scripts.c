@@ -1,5 +1,5 @@
 /* Which script the cluster evicts: the least recently used one, wherever it was used and whoever leads. */
-#include "node/scripting/cache/scripts.h"
+#include "node/commands/script_cache/scripts.h"
 #include "storage/base/sha1.h"
 #include "tests/node/stage.h"
 

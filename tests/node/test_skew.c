@@ -1,5 +1,5 @@
 /* Tests of skew.c: a node whose wall clock is wrong, as follower and as leader. */
-#include "node/monitoring/metrics/status.h"
+#include "node/metrics/status.h"
 #include "node/server/core_inner.h"
 #include "tests/node/trio.h"
 

@@ -1,6 +1,6 @@
 /* Tests of stages.c and of the metrics with labels: a delay that is caused shows where it is. */
 #include "node/commands/command.h"
-#include "node/monitoring/metrics/metrics.h"
+#include "node/metrics/metrics.h"
 #include "node/monitoring/stages.h"
 #include "node/server/core_inner.h"
 #include "tests/node/trio.h"

@@ -2,9 +2,9 @@
 
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
+#include "node/commands/multi/txn.h"
 #include "node/session/session.h"
 #include "node/sharding/router/router_inner.h"
-#include "node/transactions/multi/txn.h"
 
 #include "tests/test.h"
 

@@ -1,7 +1,7 @@
 /* Tests of transactions: MULTI, EXEC, DISCARD, WATCH and UNWATCH, on the node that leads and on another one. */
 #include "tests/node/trio.h"
 
-#include "node/transactions/multi/txn.h"
+#include "node/commands/multi/txn.h"
 
 TEST(txn, what_was_queued_is_carried_out_at_one_moment)
 {

@@ -1,10 +1,10 @@
 /* Tests of transactions and commands that exceed one log entry, one iteration or one request. */
-#include "node/commands/server/cmd_discovery.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "tests/node/trio.h"
 #include "tests/node/turn_fixture.h"
 
+#include "node/commands/multi/txn.h"
 #include "node/engine/jobs/uploads.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
 
 #define ENTRY_MAX 64u /* config.entry_effects_max */

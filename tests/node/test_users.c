@@ -1,5 +1,5 @@
 /* Users where time and order matter. What each command allows is tried in tests/cluster/test_users.py. */
-#include "node/engine/ranges/query_inner.h"
+#include "node/commands/ranges/query_inner.h"
 #include "tests/node/trio.h"
 #include "tests/test.h"
 

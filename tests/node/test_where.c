@@ -1,7 +1,7 @@
 #include "node/server/where.h"
 
 #include "node/commands/command.h"
-#include "node/transactions/multi/txn.h"
+#include "node/commands/multi/txn.h"
 #include "storage/base/bytes.h"
 
 #include "tests/test.h"

@@ -1,7 +1,7 @@
 /* Tests of the workload: what is sampled, when, and who may see it. */
 #include "node/acl/login.h"
-#include "node/monitoring/metrics/workload.h"
-#include "node/monitoring/metrics/workload_report.h"
+#include "node/metrics/workload.h"
+#include "node/metrics/workload_report.h"
 #include "tests/node/trio.h"
 
 #define EXPECT_HAS(text, part) EXPECT_TRUE(strstr(text, part) != NULL)

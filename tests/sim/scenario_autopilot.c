@@ -1,9 +1,9 @@
 /* Scenarios of the autopilot and of the capacity checks. */
+#include "node/replication/bus/shard_status.h"
 #include "node/replication/membership/autopilot_state.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "raft/replica.h"
 #include "tests/sim/scenario_shard.h"
 

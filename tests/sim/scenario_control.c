@@ -1,7 +1,7 @@
 /* Scenarios of the control plane: operations and replicas under crashes. */
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "tests/sim/scenario_shard.h"
 
 /* Returns the newest map of any running node. */

@@ -1,8 +1,8 @@
 /* Forced removal of a shard at each stage of a migration. */
 #include "node/engine/shard.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "tests/sim/scenario_shard.h"
 
 #define STEP_US 10u

@@ -1,6 +1,6 @@
 /* scenario_slot_share.c - commands and subscriptions on every master while leaders move, and messages of scripts. */
+#include "node/replication/bus/bus.h"
 #include "node/session/session.h"
-#include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u

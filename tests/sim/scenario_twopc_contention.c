@@ -1,7 +1,7 @@
 /* Cross-shard transactions that wait: whom they delay, and in which order they get their locks. */
+#include "node/replication/bus/bus.h"
 #include "node/replication/membership/member_reconcile.h"
 #include "node/session/sessions.h"
-#include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define COUNT(items) (sizeof(items) / sizeof((items)[0]))

@@ -1,8 +1,8 @@
 /* Keys that a pipeline or a transaction across shards only reads. */
 #include "node/engine/cluster_version.h"
 #include "tests/sim/scenario_twopc.h"
-#include "node/sharding/bus/bus.h"
 #include "node/engine/jobs/job_inner.h"
+#include "node/replication/bus/bus.h"
 
 #define CLIENT_COUNT 12u
 #define READ_AND_WRITE                                                                             \

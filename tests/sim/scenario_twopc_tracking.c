@@ -1,9 +1,9 @@
 /* A write across shards is acknowledged only after its node has sent the invalidations. */
-#include "node/engine/ranges/query.h"
+#include "node/commands/ranges/query.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
+#include "node/replication/bus/bus.h"
 #include "node/session/session.h"
-#include "node/sharding/bus/bus.h"
 #include "tests/sim/scenario_routing.h"
 #include "tests/sim/scenario_twopc.h"
 

@@ -8,7 +8,7 @@
 #include "storage/format/string_chunk.h"
 #include "storage/intent.h"
 
-#define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/scripting/cache/libraries.h. */
+#define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/commands/script_cache/libraries.h. */
 #define BAD_TRANSACTION "a large transaction is malformed"
 #define BAD_ELEMENT "an element is malformed"
 #define LAYER_COUNT 4u

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/copy/guard.h"
-#include "node/scripting/cache/scripts.h"
+#include "node/commands/script_cache/scripts.h"
 
 void ctl_import_add_library(struct buf *libraries, struct slice name, struct slice code)
 {

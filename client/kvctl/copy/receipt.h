@@ -1,7 +1,7 @@
 /* receipt.h - a cluster's hidden record that a kvctl command has run, and from when on writes are not that command's.
  *
  * Unlike the marker, a receipt outlives the command, and is no key that applications could see. Nodes before release
- * 0.6 store none. See node/commands/server/cmd_receipt.c. */
+ * 0.6 store none. See node/server/commands/cmd_receipt.c. */
 #ifndef KV_KVCTL_COPY_RECEIPT_H
 #define KV_KVCTL_COPY_RECEIPT_H
 

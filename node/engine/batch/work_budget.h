@@ -70,7 +70,7 @@ struct work_budget {
     /* The current iteration. */
     uint64_t commands;     /* Commands charged so far. */
     uint64_t pubsub_units; /* Units spent on messages; reset after the iteration's deliveries. */
-    int64_t query_left;    /* Units left for queries (node/engine/ranges/query.h). */
+    int64_t query_left;    /* Units left for queries (node/commands/ranges/query.h). */
     uint64_t pack_left;    /* Bytes left to compress; at 0, the shard accepts no more writes. */
     uint64_t prepare_left; /* Bytes left to compress in advance. */
 

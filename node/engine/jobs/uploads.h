@@ -1,5 +1,5 @@
 /* uploads.h - the commands of large MULTI blocks that followers send ahead of their EXEC
- * (node/transactions/multi/txn.h).
+ * (node/commands/multi/txn.h).
  *
  * An upload belongs to a proxy session. It can be dropped whenever no job reads it: the EXEC then fails, and the
  * follower uploads again. Its memory counts against transaction-memory-limit. */

@@ -69,7 +69,7 @@ struct tracker {
     uint64_t all_last;   /* And after each later command up to this one. */
     /* The last write that may invalidate a key of this client; 0: later commands need not wait. */
     uint64_t write_number;
-    /* Used by node/commands/server/cmd_tracking.c. */
+    /* Used by node/server/commands/cmd_tracking.c. */
     /* 2 * the number of the last command examined, plus 1 if it was forwarded. */
     uint64_t noted;
     uint64_t caching_number; /* The command that CLIENT CACHING applies to. */

@@ -262,7 +262,7 @@ static bool send_login(struct core *core, struct session *session, struct peer *
     buf_u32(out, session->forward.epoch);
     buf_u64(out, session->forward.number);
     login_encode(session, out);
-    if (peer->level >= WIRE_LEVEL_TYPES) { /* node/monitoring/metrics/slowlog.h */
+    if (peer->level >= WIRE_LEVEL_TYPES) { /* node/metrics/slowlog.h */
         buf_u64(out, core->config->slowlog_us);
         buf_sized(out, slice_text(session->name != NULL ? session->name : ""));
         buf_sized(out, slice_text(session->trace != NULL ? session->trace : ""));

@@ -79,7 +79,7 @@ static struct session *find_or_create(struct core *core, const struct wire_frame
     return proxy;
 }
 
-/* Reads the client details for the slow log (node/monitoring/metrics/slowlog.h). Returns false if malformed. */
+/* Reads the client details for the slow log (node/metrics/slowlog.h). Returns false if malformed. */
 static bool read_client(struct session *proxy, struct reader *reader)
 {
     if (reader->at == reader->end) return true;

@@ -6,10 +6,10 @@
 #include "node/engine/eval.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "node/metadata/map/shard_loss.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/replication/membership/member_reconcile_view.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 
 bool member_shards_exist(const struct shard_map *map)
 {

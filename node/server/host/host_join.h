@@ -1,7 +1,7 @@
 /* host_join.h - checks at startup whether the data directory belongs to a member.
  *
  * With the option join and an empty directory, the node asks a running cluster for admission once per second until
- * it is admitted (node/commands/server/cmd_member.c). The directory of a removed node is left untouched. */
+ * it is admitted (node/server/commands/cmd_member.c). The directory of a removed node is left untouched. */
 #ifndef KV_SERVER_HOST_HOST_JOIN_H
 #define KV_SERVER_HOST_HOST_JOIN_H
 

@@ -10,7 +10,7 @@
 #include "node/config/config_memory.h"
 #include "node/config/version.h"
 #include "node/metadata/bootstrap/identity.h"
-#include "node/monitoring/metrics/metrics.h"
+#include "node/metrics/metrics.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_memory.h"

@@ -1,7 +1,7 @@
 /* cmd_shard_list.c - KV.SHARD LIST: the shards, nodes and operation as this node knows them. It needs no quorum. */
 #include "node/engine/eval.h"
+#include "node/metrics/status.h"
 #include "node/monitoring/autopilot_view.h"
-#include "node/monitoring/metrics/status.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/vitals.h"
 #include "node/sharding/control/cmd_shard.h"

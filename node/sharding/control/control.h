@@ -2,7 +2,7 @@
 #ifndef KV_SHARDING_CONTROL_CONTROL_H
 #define KV_SHARDING_CONTROL_CONTROL_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 #include "storage/base/err.h"
 
 struct disk;

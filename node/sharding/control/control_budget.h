@@ -9,7 +9,7 @@
 #ifndef KV_SHARDING_CONTROL_CONTROL_BUDGET_H
 #define KV_SHARDING_CONTROL_CONTROL_BUDGET_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 
 /* Returns the next deadline. */
 uint64_t control_budget_turn(struct core *core);

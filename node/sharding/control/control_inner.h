@@ -8,10 +8,10 @@
 
 #include "node/engine/shard.h"
 #include "node/metadata/map/shard_loss.h"
+#include "node/replication/bus/rpc.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/rpc.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/control/autopilot.h"
 #include "node/sharding/control/control.h"
 #include "node/sharding/control/gossip.h"

@@ -7,7 +7,7 @@
 #ifndef KV_SHARDING_GLOBAL_GLOBAL_H
 #define KV_SHARDING_GLOBAL_GLOBAL_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 
 struct command;
 struct session;

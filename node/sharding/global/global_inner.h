@@ -3,7 +3,7 @@
 #define KV_SHARDING_GLOBAL_GLOBAL_INNER_H
 
 #include "node/metadata/map/shard_map.h"
-#include "node/sharding/bus/rpc.h"
+#include "node/replication/bus/rpc.h"
 #include "node/sharding/global/global.h"
 #include "storage/base/list.h"
 

@@ -2,11 +2,11 @@
 
 #include <stdlib.h>
 
+#include "node/commands/script_cache/scripts.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/view.h"
-#include "node/scripting/cache/scripts.h"
 #include "storage/base/hash.h"
 #include "storage/base/sha1.h"
 

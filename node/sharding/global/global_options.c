@@ -2,8 +2,8 @@
 
 #include "node/acl/login.h"
 #include "node/engine/shard.h"
-#include "node/monitoring/metrics/commandstats.h"
-#include "node/monitoring/metrics/shard_sums.h"
+#include "node/metrics/commandstats.h"
+#include "node/metrics/shard_sums.h"
 #include "node/monitoring/stages.h"
 #include "node/monitoring/stalls.h"
 #include "node/pubsub/pubsub.h"

@@ -3,9 +3,9 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/global/global_inner.h"
 #include "node/sharding/global/global_keys.h"
 

@@ -2,7 +2,7 @@
 #ifndef KV_SHARDING_MIGRATION_MIGRATION_H
 #define KV_SHARDING_MIGRATION_MIGRATION_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 #include "storage/base/err.h"
 
 /* After a migration of more slots has run out of memory, the controller retries with fewer. Every migration scans the

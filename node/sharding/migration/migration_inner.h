@@ -4,8 +4,8 @@
 
 #include "node/engine/slots/ownership.h"
 #include "node/engine/view.h"
+#include "node/replication/bus/rpc.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/rpc.h"
 #include "node/sharding/migration/migration_chunk.h"
 
 #define MIGRATION_RETRY_MS 20u

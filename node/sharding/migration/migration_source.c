@@ -3,9 +3,9 @@
 
 #include "node/engine/slots/ownership_filter.h"
 #include "node/metadata/map/shard_loss.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/logger.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/migration/migration_inner.h"
 #include "storage/base/check.h"
 

@@ -1,8 +1,8 @@
 #include "node/sharding/router/routed.h"
 
 #include "node/acl/login.h"
+#include "node/commands/ranges/query.h"
 #include "node/commands/subcommand.h"
-#include "node/engine/ranges/query.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/pubsub/push.h"

@@ -1,12 +1,12 @@
 #include "node/sharding/router/router_batch.h"
 
+#include "node/commands/multi/txn.h"
 #include "node/config/config.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/runtime/reply_scan.h"
 #include "node/sharding/router/router_inner.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"
 
 /* A batch locks its keys until it commits, and its reply is built without flow control. */

@@ -1,7 +1,7 @@
 /* router_batch.h - runs consecutive pipelined commands for several shards as one cross-shard transaction.
  *
  * In connection order, each change of shard would otherwise wait for a commit. A batch has the arguments of an EXEC
- * (node/transactions/multi/txn.h). Once the header of its reply is read, the elements are the ordinary replies to its
+ * (node/commands/multi/txn.h). Once the header of its reply is read, the elements are the ordinary replies to its
  * requests. If it is rejected, as by a leader of release 0.3, the requests are sent one by one and get their own
  * errors. Reads alone form a batch only if they cannot be validated (router_reads.h). */
 #ifndef KV_SHARDING_ROUTER_ROUTER_BATCH_H

@@ -1,19 +1,19 @@
 /* router_dispatch.c - decides whether a command runs directly, is routed, or is redirected. */
 #include <stdio.h>
 
+#include "node/commands/multi/txn.h"
+#include "node/commands/ranges/query.h"
 #include "node/commands/subcommand.h"
-#include "node/engine/ranges/query.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/discovery/advertise.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/server/discovery/advertise.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_cursor.h"
 #include "node/sharding/router/router_search.h"
 #include "node/sharding/router/router_split.h"
 #include "node/transactions/cmd_txn.h"
-#include "node/transactions/multi/txn.h"
 
 #define REFUSAL_SIZE_MAX 192u
 

@@ -1,11 +1,11 @@
 #include "node/sharding/router/router_fence.h"
 
+#include "node/commands/multi/txn.h"
 #include "node/commands/within.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/replication/bus/rpc.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/rpc.h"
 #include "node/sharding/router/router_inner.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/base/mem.h"
 #include "node/pubsub/push.h"
 

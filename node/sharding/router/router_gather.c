@@ -1,11 +1,11 @@
 /* router_gather.c - scatter-gather: sends a command to several shards, in rounds until their replies cover all slots
  * (merge.h). */
 #include "node/engine/shard.h"
-#include "node/monitoring/metrics/commandstats.h"
+#include "node/metrics/commandstats.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/server/discovery/slot_share.h"
 #include "node/session/sessions.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"

@@ -1,18 +1,18 @@
 #include "node/sharding/router/router_handoff.h"
 
 #include "node/commands/command.h"
+#include "node/commands/multi/txn_transfer.h"
 #include "node/config/config.h"
 #include "node/engine/session_head.h"
 #include "node/monitoring/stages.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/counters.h"
 #include "node/runtime/net.h"
 #include "node/runtime/sharding.h"
 #include "node/session/sessions.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/cmd_txn.h"
-#include "node/transactions/multi/txn_transfer.h"
 #include "storage/base/check.h"
 
 #define INPUT_SIZE_MAX MIB

@@ -2,9 +2,9 @@
 #ifndef KV_SHARDING_ROUTER_ROUTER_INNER_H
 #define KV_SHARDING_ROUTER_ROUTER_INNER_H
 
+#include "node/replication/bus/channel.h"
+#include "node/replication/bus/rpc.h"
 #include "node/runtime/reply_scan.h"
-#include "node/sharding/bus/channel.h"
-#include "node/sharding/bus/rpc.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_batch.h"

@@ -2,6 +2,7 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/multi/txn.h"
 #include "node/config/config.h"
 #include "node/engine/kvlock.h"
 #include "node/pubsub/push.h"
@@ -12,7 +13,6 @@
 #include "node/session/sessions.h"
 #include "node/sharding/router/router_split.h"
 #include "node/sharding/router/txn_large.h"
-#include "node/transactions/multi/txn.h"
 #include "storage/base/check.h"
 
 #define QUEUE_COUNT_MAX 4096u

@@ -2,15 +2,15 @@
  *
  * A shard that is down is skipped. It later replies NOSCRIPT, and the EVAL with which the client reacts stores the
  * text again. */
+#include "node/commands/script_cache/scripts.h"
 #include "node/engine/shard.h"
+#include "node/replication/bus/rpc.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
-#include "node/scripting/cache/scripts.h"
-#include "node/scripting/cmd_script.h"
-#include "node/scripting/eval_script.h"
-#include "node/server/discovery/slot_share.h"
-#include "node/sharding/bus/rpc.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
+#include "node/transactions/scripting/cmd_script.h"
+#include "node/transactions/scripting/eval_script.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"

@@ -11,7 +11,7 @@ struct router_client;
 bool router_scripts_share(struct router_client *client, const struct call *call);
 void router_scripts_forget(struct router *router);
 /* Like router_queue_add(), for a script without keys on the Cluster port while the database is split. Its commands on
- * all keys cover this node's share (node/server/discovery/slot_share.h). */
+ * all keys cover this node's share (node/replication/discovery/slot_share.h). */
 bool router_scripts_send_keyless(struct router_client *client, const struct call *call,
                                  struct target target);
 void router_scripts_turn(struct router *router);

@@ -6,7 +6,7 @@
 #include "node/config/config.h"
 #include "node/engine/eval.h"
 #include "node/engine/slots/ownership_record.h"
-#include "node/monitoring/metrics/commandstats.h"
+#include "node/metrics/commandstats.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"

@@ -6,9 +6,9 @@
 #ifndef KV_SHARDING_ROUTER_ROUTER_SPLIT_H
 #define KV_SHARDING_ROUTER_ROUTER_SPLIT_H
 
-#include "node/engine/ranges/query.h"
+#include "node/commands/ranges/query.h"
 #include "node/pubsub/feeds/token.h"
-#include "node/sharding/bus/rpc.h"
+#include "node/replication/bus/rpc.h"
 #include "node/sharding/router/router_inner.h"
 
 enum split_step {

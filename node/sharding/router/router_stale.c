@@ -7,11 +7,11 @@
  *   Lettuce rejects a node that was not in its last topology, and version 6 by default never loads another. */
 #include "node/sharding/router/router_stale.h"
 
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/server/discovery/slot_share.h"
 #include "node/session/sessions.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 
 static const struct router_member *find_member(const struct router_changes *changes, uint64_t node)

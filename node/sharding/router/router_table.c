@@ -1,7 +1,7 @@
 /* router_table.c - the shard for each slot, and the replica for each shard. */
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
 #include "node/sharding/router/router_fence.h"

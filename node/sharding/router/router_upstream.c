@@ -1,6 +1,6 @@
 /* router_upstream.c - the router's end of an upstream session. */
 #include "node/pubsub/tracking/tracking.h"
-#include "node/sharding/bus/shard_status.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

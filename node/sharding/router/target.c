@@ -3,15 +3,15 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/multi/txn.h"
+#include "node/commands/ranges/query.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
-#include "node/engine/ranges/query.h"
 #include "node/pubsub/feeds/token.h"
 #include "node/resp/slot.h"
 #include "node/runtime/context.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/sharding/router/txn_large.h"
-#include "node/transactions/multi/txn.h"
 
 #define ONCE_COMMAND_AT 3u
 

@@ -8,6 +8,7 @@
 #include "node/commands/access.h"
 #include "node/commands/cmd_tracking.h"
 #include "node/commands/command.h"
+#include "node/commands/multi/txn_inner.h"
 #include "node/commands/within.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/session_head.h"
@@ -18,7 +19,6 @@
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/target.h"
 #include "node/sharding/router/txn_large.h"
-#include "node/transactions/multi/txn_inner.h"
 
 #define SLICE_SIZE MIB /* Bytes staged in one iteration, with an overhead for each command. */
 #define COMMAND_OVERHEAD_SIZE 64u

@@ -2,7 +2,7 @@
 #ifndef KV_SHARDING_ROUTER_TXN_LARGE_H
 #define KV_SHARDING_ROUTER_TXN_LARGE_H
 
-#include "node/transactions/multi/txn.h"
+#include "node/commands/multi/txn.h"
 
 enum txn_step {
     TXN_STEP_WAITS,     /* For a reply of the leader. */

@@ -1,6 +1,6 @@
 /* planner_txn.c - WATCH, EXEC and KV.TXN across shards. See planner.h. */
+#include "node/commands/multi/txn.h"
 #include "node/transactions/cmd_watch.h"
-#include "node/transactions/multi/txn.h"
 #include "node/transactions/planner/planner_inner.h"
 
 #define UNSETTLED_COUNT_MAX 1024u

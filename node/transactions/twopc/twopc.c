@@ -2,9 +2,9 @@
 
 #include "node/engine/blocking.h"
 #include "node/metadata/map/shard_loss.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/twopc/coordinator.h"
 #include "node/transactions/twopc/participant.h"

@@ -11,7 +11,7 @@
 #ifndef KV_TRANSACTIONS_TWOPC_TWOPC_H
 #define KV_TRANSACTIONS_TWOPC_TWOPC_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 
 /* Takes a database, and replies with three integers for each shard that owns slots of it: the shard, its newest stored
  * revision and its ownership version. The revisions form a consistent snapshot. */

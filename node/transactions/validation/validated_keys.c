@@ -7,7 +7,7 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
-#include "node/monitoring/metrics/commandstats.h"
+#include "node/metrics/commandstats.h"
 #include "node/runtime/reply_scan.h"
 #include "node/transactions/eval_nested.h"
 #include "node/transactions/validation/floor.h"

@@ -5,7 +5,7 @@
 #include "node/commands/command.h"
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/shard.h"
-#include "node/monitoring/metrics/commandstats.h"
+#include "node/metrics/commandstats.h"
 #include "node/runtime/reply_scan.h"
 #include "node/search/search_page.h"
 #include "node/search/search_result.h"

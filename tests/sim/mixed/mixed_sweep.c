@@ -84,7 +84,7 @@ static void begin(struct mixed_sweep *sweep)
     ask_next_master(sweep, slice_text("0"));
 }
 
-/* Nodes keep a host's topology only in memory (node/server/discovery/slot_share.h). */
+/* Nodes keep a host's topology only in memory (node/replication/discovery/slot_share.h). */
 static bool have_all_restarted(const struct mixed_sweep *sweep)
 {
     const struct sim *sim = sweep->client.mixed->sim;

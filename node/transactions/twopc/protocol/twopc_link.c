@@ -1,8 +1,8 @@
 #include "node/transactions/twopc/protocol/twopc_link.h"
 
 #include "node/engine/shard.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
-#include "node/sharding/bus/shard_status.h"
 #include "storage/base/check.h"
 
 #define HEADER_SIZE 43u

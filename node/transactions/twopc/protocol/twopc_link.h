@@ -7,7 +7,7 @@
 #ifndef KV_TRANSACTIONS_TWOPC_PROTOCOL_TWOPC_LINK_H
 #define KV_TRANSACTIONS_TWOPC_PROTOCOL_TWOPC_LINK_H
 
-#include "node/sharding/bus/bus.h"
+#include "node/replication/bus/bus.h"
 #include "storage/intent.h"
 
 enum twopc_type {

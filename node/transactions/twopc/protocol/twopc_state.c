@@ -1,9 +1,9 @@
 #include "node/transactions/twopc/protocol/twopc_state.h"
 
 #include "node/metadata/map/shard_loss.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
-#include "node/sharding/bus/shard_status.h"
 #include "node/transactions/twopc/protocol/twopc_link.h"
 #include "raft/lease.h"
 #include "storage/base/check.h"

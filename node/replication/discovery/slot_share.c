@@ -1,0 +1,303 @@
+#include "node/replication/discovery/slot_share.h"
+
+#include "node/pubsub/pubsub.h"
+#include "node/replication/bus/shard_status.h"
+#include "node/replication/bus/topology.h"
+#include "node/replication/forwarding/workers.h"
+#include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
+#include "node/session/session.h"
+#include "raft/peer.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+/* Both tables are direct-mapped. After a collision, a session gets another error, and a host counts as unknown. */
+#define SESSION_COUNT 4096u
+#define HOST_COUNT 4096u
+/* How long a command waits for a peer's records. A node of release 0.3 never sends them. */
+#define SYNC_WAIT_MS 500u
+
+/* The layout of a record (slot_share.h). */
+#define VERSION_OFFSET 8u
+#define SHARES_OFFSET 16u
+#define MASTERS_OFFSET 24u
+#define MASTER_SIZE 16u
+#define MESSAGE_SIZE_MAX (MASTERS_OFFSET + SHARDS_MAX * MASTER_SIZE)
+
+/* The messages of one byte. */
+enum sync_message { SYNC_REQUEST = 1, SYNC_END };
+
+/* The exchange of records with one peer. */
+struct peer_sync {
+    uint64_t node;
+    uint32_t link_count; /* Of the connection on which the peer got all records; 0: none. */
+    /* Of the connection on which this node sent SYNC_REQUEST; 0: none, or contact was lost since. */
+    uint32_t requested_link_count;
+    uint64_t wait_until_ms; /* For SYNC_END. */
+    bool awaits_end;        /* The peer has sent SYNC_REQUEST. */
+};
+
+struct slot_shares {
+    struct slot_share own;
+    uint64_t topology_hash; /* Of the master of each slot. */
+    uint64_t changed_ms;    /* When that last changed; 0: never. */
+    uint64_t map_version;
+    uint64_t shards;                  /* Those with slots of database 0. */
+    uint64_t slot_hashes[SHARDS_MAX]; /* The sum over the shard's slots. */
+    uint64_t masters[SHARDS_MAX];
+    uint64_t leaders[SHARDS_MAX]; /* The last known ones, which a stand-in does not replace. */
+    uint64_t informed
+        [SESSION_COUNT]; /* Sessions that have had an error or the topology since changed_ms. */
+    struct buf records[HOST_COUNT];
+    uint64_t version; /* The highest of any record. */
+    struct peer_sync syncs[PEERS_MAX];
+};
+
+static void load_map(struct slot_shares *state, const struct shard_map *map)
+{
+    state->map_version = map->version;
+    state->own.is_partial = map->is_split[0];
+    state->shards = 0;
+    memset(state->slot_hashes, 0, sizeof state->slot_hashes);
+    for (uint32_t slot = 0; slot < SLOT_COUNT && map->is_split[0]; slot++) {
+        state->shards |= UINT64_C(1) << map->owners[0][slot];
+        state->slot_hashes[map->owners[0][slot]] += hash64(&slot, sizeof slot);
+    }
+}
+
+/* The hash depends only on the slots, so a migration between two shards of one node changes nothing. */
+static struct slot_share share_of(const struct slot_shares *state,
+                                  const uint64_t masters[SHARDS_MAX], uint64_t node)
+{
+    struct slot_share share = state->own;
+    share.shards = share.hash = 0;
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
+        if (masters[shard] == node) {
+            share.shards |= UINT64_C(1) << shard;
+        } else if (masters[shard] != 0) {
+            share.hash += state->slot_hashes[shard];
+        }
+    }
+    return share;
+}
+
+static bool has_leader(const uint64_t leaders[SHARDS_MAX], uint64_t node)
+{
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
+        if (leaders[shard] == node) return true;
+    return false;
+}
+
+static void load_masters(const struct core *core, struct slot_shares *state)
+{
+    uint64_t before[SHARDS_MAX];
+    memcpy(before, state->leaders, sizeof before);
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
+        if ((state->shards >> shard & 1) == 0) {
+            state->masters[shard] = state->leaders[shard] = 0;
+            continue;
+        }
+        const uint64_t leader = shard_status_leader(core, shard);
+        state->masters[shard] = topology_shard_master(core, shard);
+        if (leader == 0 || leader == before[shard]) continue;
+        state->leaders[shard] = leader;
+        if (!has_leader(before, leader)) state->own.new_master_ms = core->now_ms;
+    }
+}
+
+static void send_to(struct core *core, uint64_t node, struct slice body)
+{
+    bus_send(core, (struct bus_address){.node = node}, BUS_TOPOLOGY, body);
+}
+
+static bool is_in_contact(const struct core *core, const struct peer *peer)
+{
+    return peer->is_connected && shard_status_is_up(core, 0, peer->identity.node_id);
+}
+
+/* Records are lost while a connection is down, so each new one carries them all. */
+static void sync_peers(struct core *core, struct slot_shares *state)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        struct peer_sync *sync = &state->syncs[i];
+        const uint64_t node = peer->identity.node_id;
+        if (sync->node != node) *sync = (struct peer_sync){.node = node};
+        if (!is_in_contact(core, peer)) sync->requested_link_count = 0;
+        if (!peer->is_connected || sync->link_count == peer->link_count) continue;
+        sync->link_count = peer->link_count;
+        for (const struct buf *record = state->records; record < state->records + HOST_COUNT;
+             record++)
+            if (record->size > 0) send_to(core, node, buf_slice(record));
+        if (sync->awaits_end) send_to(core, node, slice_of(&(uint8_t){SYNC_END}, 1));
+    }
+}
+
+/* Returns the state, brought up to date, or NULL if this core has none. */
+static struct slot_shares *state_of(struct core *core)
+{
+    const struct shard_map *map = topology_map(core);
+    struct sharding *sharding = core->sharding;
+    if (map == NULL) return NULL;
+    if (sharding->shares == NULL) {
+        sharding->shares = mem_zero(sizeof *sharding->shares);
+        sharding->shares->map_version = UINT64_MAX;
+    }
+    struct slot_shares *state = sharding->shares;
+    const uint64_t hash = state->topology_hash;
+    if (state->map_version != map->version) load_map(state, map);
+    load_masters(core, state);
+    state->own = share_of(state, state->masters, bus_self(core).node);
+    state->topology_hash = 0;
+    for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
+        state->topology_hash += state->slot_hashes[shard] * state->masters[shard];
+    if (state->topology_hash != hash) {
+        state->changed_ms = core->now_ms;
+        memset(state->informed, 0, sizeof state->informed);
+    }
+    sync_peers(core, state);
+    return state;
+}
+
+struct slot_share slot_share_get(struct core *core)
+{
+    const struct slot_shares *state = state_of(core);
+    return state != NULL ? state->own : (struct slot_share){0};
+}
+
+/* ---- what clients know ------------------------------------------------------------------------ */
+
+static uint64_t host_of(const struct session *session)
+{
+    const struct slice host = workers_host(session);
+    return hash64(host.data, host.size);
+}
+
+static struct slice shares_in(struct slice record)
+{
+    return slice_of(record.data + SHARES_OFFSET, record.size - SHARES_OFFSET);
+}
+
+static void broadcast(struct core *core, struct slice record, uint64_t except)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        if (peer->is_connected && peer->identity.node_id != except)
+            send_to(core, peer->identity.node_id, record);
+    }
+}
+
+/* Keeps the newer record. Returns true if that is @record, and it has other shares than the previous one. */
+static bool store_record(struct slot_shares *state, struct slice record)
+{
+    const uint64_t host = get_u64(record.data), version = get_u64(record.data + VERSION_OFFSET);
+    struct buf *known = &state->records[host % HOST_COUNT];
+    if (known->size > 0 && version <= get_u64(known->data + VERSION_OFFSET)) return false;
+    const bool is_same = known->size > 0 && get_u64(known->data) == host &&
+                         slice_equal(shares_in(buf_slice(known)), shares_in(record));
+    known->size = 0;
+    buf_append(known, record.data, record.size);
+    if (version > state->version) state->version = version;
+    return !is_same;
+}
+
+void slot_share_note_topology(struct core *core, const struct session *session,
+                              const uint64_t masters[SHARDS_MAX])
+{
+    struct slot_shares *state = state_of(core);
+    struct buf record = {0};
+    if (state == NULL) return;
+    state->informed[session->id % SESSION_COUNT] = session->id;
+    buf_u64(&record, host_of(session));
+    /* The wall clock orders two loads from nodes that have not heard from each other. */
+    buf_u64(&record, core->wall_ms > state->version ? core->wall_ms : state->version + 1);
+    buf_u64(&record, share_of(state, masters, UINT64_MAX).hash);
+    for (uint64_t left = state->shards; left != 0;) {
+        const uint64_t node = masters[__builtin_ctzll(left)];
+        const struct slot_share share = share_of(state, masters, node);
+        buf_u64(&record, node);
+        buf_u64(&record, share.hash);
+        left &= ~share.shards;
+    }
+    const bool has_new_shares = store_record(state, buf_slice(&record));
+    broadcast(core, buf_slice(&record), 0); /* The peers need the new version in any case. */
+    if (has_new_shares) pubsub_request_acks(core);
+    buf_close(&record);
+}
+
+static void receive_sync(struct core *core, struct slot_shares *state, uint64_t node, uint8_t kind)
+{
+    for (struct peer_sync *sync = state->syncs; sync < state->syncs + PEERS_MAX; sync++) {
+        if (sync->node != node) continue;
+        if (kind == SYNC_END) sync->wait_until_ms = 0;
+        if (kind != SYNC_REQUEST) continue;
+        sync->awaits_end = true;
+        sync->link_count = 0;
+    }
+    sync_peers(core, state);
+}
+
+void slot_share_receive(struct core *core, const struct bus_message *message)
+{
+    struct slot_shares *state = state_of(core);
+    const struct slice body = message->body;
+    if (state == NULL) return;
+    if (body.size == 1) receive_sync(core, state, message->from.node, body.data[0]);
+    if (body.size < MASTERS_OFFSET || body.size > MESSAGE_SIZE_MAX) return;
+    /* The sender may be cut off from some nodes. */
+    if (store_record(state, body)) broadcast(core, body, message->from.node);
+}
+
+bool slot_share_must_wait(struct core *core)
+{
+    struct slot_shares *state = state_of(core);
+    bool must_wait = false;
+    for (uint32_t i = 0; state != NULL && i < core->peers->count; i++) {
+        struct peer_sync *sync = &state->syncs[i];
+        const struct peer *peer = &core->peers->list[i];
+        if (!is_in_contact(core, peer)) continue;
+        if (sync->requested_link_count != peer->link_count) {
+            sync->requested_link_count = peer->link_count;
+            sync->wait_until_ms = core->now_ms + SYNC_WAIT_MS;
+            send_to(core, sync->node, slice_of(&(uint8_t){SYNC_REQUEST}, 1));
+        }
+        must_wait |= core->now_ms < sync->wait_until_ms;
+    }
+    return must_wait;
+}
+
+bool slot_share_host_differs(struct core *core, const struct session *session, uint64_t hash)
+{
+    const struct slot_shares *state = state_of(core);
+    if (state == NULL) return false;
+    const uint64_t host = host_of(session);
+    const struct buf *record = &state->records[host % HOST_COUNT];
+    if (record->size == 0 || get_u64(record->data) != host) return false;
+    for (uint64_t at = MASTERS_OFFSET; at + MASTER_SIZE <= record->size; at += MASTER_SIZE)
+        if (get_u64(record->data + at) == bus_self(core).node)
+            return get_u64(record->data + at + 8) != hash;
+    return get_u64(record->data + SHARES_OFFSET) != hash;
+}
+
+bool slot_share_is_stale(struct core *core, const struct session *session)
+{
+    const struct slot_shares *state = state_of(core);
+    if (state == NULL) return false;
+    if (slot_share_host_differs(core, session, state->own.hash)) return true;
+    return session->opened_ms < state->changed_ms &&
+           state->informed[session->id % SESSION_COUNT] != session->id;
+}
+
+void slot_share_note_error(struct core *core, const struct session *session)
+{
+    struct slot_shares *state = state_of(core);
+    if (state != NULL) state->informed[session->id % SESSION_COUNT] = session->id;
+}
+
+void slot_share_close(struct core *core)
+{
+    struct slot_shares *state = core->sharding->shares;
+    for (uint32_t i = 0; state != NULL && i < HOST_COUNT; i++) buf_close(&state->records[i]);
+    mem_free(state);
+    core->sharding->shares = NULL;
+}

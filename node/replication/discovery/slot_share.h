@@ -1,0 +1,61 @@
+/* slot_share.h - the slots that a node answers for on the Cluster port.
+ *
+ * Cluster clients send a command without keys to every master that they know, subscribe to keyspace notifications on
+ * each, and combine the results. A node's share is therefore the slots that the topology lists for it (topology.h), or
+ * all slots unless database 0 is split. The shares cover each slot once only if the client's topology is current, so a
+ * node rejects such a command:
+ *
+ *   - while the topology that the client's host loaded last, from any node, gave this node another share;
+ *   - once on each connection that is older than the topology, since a host may run several clients. This includes
+ *     nodes whose own share is unchanged, because a client may have no connection yet to the others.
+ *
+ * Every node keeps a record of each host's last topology: u64 hash of the host, u64 version, u64 share hash of the
+ * nodes that are not listed, and for each master {u64 node, u64 share hash}. The nodes exchange the records in
+ * BUS_TOPOLOGY messages (docs/internals/peer-protocol.md). They are not stored on disk, so a node cannot detect an old
+ * topology on a new connection if no node that it can reach has the record.
+ *
+ * All functions do nothing outside core 0 of a sharded cluster. */
+#ifndef KV_REPLICATION_DISCOVERY_SLOT_SHARE_H
+#define KV_REPLICATION_DISCOVERY_SLOT_SHARE_H
+
+#include "node/metadata/map/shard_map.h"
+#include "node/replication/bus/bus.h"
+
+/* Clients reload the topology after CLUSTERDOWN. After MOVED, they would repeat the command on one node only. */
+#define SLOT_SHARE_STALE_TEXT                                                                      \
+    "CLUSTERDOWN the slots of this node have changed: the command was not executed, reload the "   \
+    "topology with CLUSTER SLOTS and start again on every master"
+#define SLOT_SHARE_REPLICA_TEXT                                                                    \
+    "CLUSTERDOWN this node is not a master: the command was not executed, reload the topology "    \
+    "with CLUSTER SLOTS and start again on every master"
+
+struct session;
+
+struct slot_share {
+    bool is_partial; /* Database 0 is split. */
+    /* If so, a bit for each shard whose slots in the shard map belong to the share. */
+    uint64_t shards;
+    uint64_t hash;          /* Of the slots outside the share; 0: none. */
+    uint64_t new_master_ms; /* When a node last became a master of a split database. */
+};
+
+/* Returns the current share. Call it periodically, so that a change gets the right time. */
+struct slot_share slot_share_get(struct core *core);
+/* Call when @session is sent a topology. @masters has the node that it lists for each shard, or 0. Hold the reply with
+ * pubsub_hold_replies(), so that the client cannot reach a master before the record does. */
+void slot_share_note_topology(struct core *core, const struct session *session,
+                              const uint64_t masters[SHARDS_MAX]);
+/* True while this node, after a restart or a lost connection, fetches the records that it may have missed. The next
+ * two functions are reliable only afterwards. */
+bool slot_share_must_wait(struct core *core);
+/* True if the last topology of the host of @session gave this node a share with another hash than @hash. */
+bool slot_share_host_differs(struct core *core, const struct session *session, uint64_t hash);
+/* True if the client of @session may assume another share. */
+bool slot_share_is_stale(struct core *core, const struct session *session);
+/* Call when @session has been sent one of the errors above. */
+void slot_share_note_error(struct core *core, const struct session *session);
+
+void slot_share_receive(struct core *core, const struct bus_message *message);
+void slot_share_close(struct core *core);
+
+#endif

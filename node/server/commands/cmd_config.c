@@ -1,0 +1,392 @@
+/* cmd_config.c - CONFIG: the options of this node and what else bounds its clients. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "node/commands/multi/txn.h"
+#include "node/config/config.h"
+#include "node/engine/cluster_options.h"
+#include "node/engine/eval.h"
+#include "node/metrics/shard_reports.h"
+#include "node/monitoring/stalls.h"
+#include "node/runtime/context.h"
+#include "node/runtime/glob.h"
+#include "node/runtime/logger.h"
+#include "node/server/commands/cmd_acl.h"
+#include "node/server/commands/cmd_config_cluster.h"
+#include "node/server/commands/cmd_config_fixed.h"
+#include "node/session/sessions.h"
+#include "node/sharding/global/global.h"
+#include "node/sharding/global/global_options.h"
+#include "node/sharding/global/option_overrides.h"
+#include "storage/base/check.h"
+#include "storage/base/input.h"
+#include "storage/base/limits.h"
+#include "storage/base/mem.h"
+#include "storage/store_space.h"
+
+#define VALUE_SIZE 32u
+
+/* What is no option but bounds clients: shown beside the options, so that errors are no surprise. */
+static const struct {
+    const char *name;
+    uint64_t value;
+} limits[] = {{"limit-arguments", COMMAND_ARGS_MAX},
+              {"limit-channel-bytes", PUBSUB_CHANNEL_SIZE_MAX},
+              {"limit-changes", COMMAND_EFFECTS_MAX},
+              {"limit-changes-bytes", COMMAND_SIZE_MAX},
+              {"limit-command-bytes", REQUEST_SIZE_MAX},
+              {"limit-key-bytes", KEY_SIZE_MAX},
+              {"limit-message-bytes", VALUE_SIZE_MAX},
+              {"limit-pattern-bytes", PATTERN_SIZE_MAX},
+              {"limit-pipeline", SESSION_PIPELINE_MAX},
+              {"limit-subscriptions", PUBSUB_SIZE_MAX / PUBSUB_SUBSCRIPTION_SIZE},
+              {"limit-transaction-bytes", TXN_SIZE_MAX},
+              {"limit-transaction-commands", TXN_COMMANDS_MAX},
+              {"limit-transaction-words", TXN_ARGS_MAX},
+              {"limit-value-bytes", VALUE_SIZE_MAX},
+              {"limit-watched-keys", TXN_WATCHES_MAX}};
+#define LIMITS ((uint32_t)(sizeof limits / sizeof limits[0]))
+
+/* ---- GET ---------------------------------------------------------------------------------------------------- */
+
+static bool is_wanted(const struct eval *eval, const char *name)
+{
+    for (uint32_t i = 2; i < eval->count; i++) {
+        if (glob_match_fold(eval->args[i], name)) return true;
+    }
+    return false;
+}
+
+static uint32_t get_text(const struct eval *eval, struct buf *pairs, const char *name,
+                         struct slice value)
+{
+    if (!is_wanted(eval, name)) return 0;
+    resp_put_text(pairs, name);
+    resp_put_bulk(pairs, value);
+    return 1;
+}
+
+static uint32_t get_number(const struct eval *eval, struct buf *pairs, const char *name,
+                           uint64_t value)
+{
+    char text[VALUE_SIZE];
+    (void)snprintf(text, sizeof text, "%" PRIu64, value);
+    return get_text(eval, pairs, name, slice_text(text));
+}
+
+static uint32_t get_fixed(const struct eval *eval, struct buf *pairs)
+{
+    struct buf list = {0};
+    const char *value = NULL;
+    uint64_t at = 0;
+    uint32_t count = 0;
+    cmd_config_fixed_list(eval->core, &list);
+    for (const char *name; (name = cmd_config_fixed_next(&list, &at, &value)) != NULL;)
+        count += get_text(eval, pairs, name, slice_text(value));
+    buf_close(&list);
+    return count;
+}
+
+static bool wants_cluster_option(const struct eval *eval)
+{
+    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+        if (is_wanted(eval, cluster_options_row(at)->name)) return true;
+    }
+    return false;
+}
+
+void cmd_config_get(struct eval *eval)
+{
+    const struct core *core = eval->core;
+    struct buf pairs = {0};
+    uint64_t count = 0;
+    for (uint32_t i = 2; i < eval->count; i++) {
+        if (!eval_pattern_fits(eval, eval->args[i])) return;
+    }
+    if (!eval_names_fit(eval, 2)) return;
+    if (wants_cluster_option(eval) && !cmd_config_catch_up(eval)) return;
+
+    count += get_fixed(eval, &pairs);
+    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+        struct buf value = {0};
+        if (cluster_options_row(at)->node_option != NULL) continue;
+        cluster_options_get(eval->shard, eval->selected, at, &value);
+        count += get_text(eval, &pairs, cluster_options_row(at)->name, buf_slice(&value));
+        buf_close(&value);
+    }
+    count += get_number(eval, &pairs, "maxclients", sessions_max(core));
+    count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
+    count += get_text(eval, &pairs, CONFIG_PREZERO_ALIAS,
+                      slice_text(core->config->prezero ? "yes" : "no"));
+    for (uint32_t i = 0; i < LIMITS; i++) {
+        count += get_number(eval, &pairs, limits[i].name, limits[i].value);
+    }
+    for (uint32_t i = 0; config_option(i) != NULL; i++) {
+        struct buf value = {0};
+        config_get(core->config, config_option(i)->name, &value);
+        count += get_text(eval, &pairs, config_option(i)->name, buf_slice(&value));
+        buf_close(&value);
+    }
+    resp_put_map(eval->out, count, eval->protocol);
+    buf_append(eval->out, pairs.data, pairs.size);
+    buf_close(&pairs);
+}
+
+/* ---- SET ---------------------------------------------------------------------------------------------------- */
+
+/* What CONFIG SET was asked for, until all of it is known to be right. */
+struct settings {
+    struct config config;
+    bool is_set[CONFIG_OPTIONS_MAX];
+    struct buf fixed; /* cmd_config_fixed.h */
+    uint32_t shared_mask;
+    struct cluster_value shared[CLUSTER_OPTIONS_COUNT];
+};
+
+/* 300s or 5m, which is the same under both names; a plain number is not. */
+static bool is_time(struct slice value)
+{
+    int64_t number = 0;
+    uint64_t ms = 0;
+    return !slice_int64(value, &number) && input_ms(value, &ms) == NULL;
+}
+
+/* What is no option of ours, or none that changes. */
+static void refuse_fixed(struct eval *eval, struct slice name, bool is_limit)
+{
+    cmd_config_reject(
+        eval, name,
+        is_limit ? "can't set immutable config: it is the same on every node"
+                 : "can't set immutable config: set it in the options of the node, which are "
+                   "read when it starts");
+}
+
+/* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
+static bool is_constant(struct eval *eval, const struct buf *fixed, struct slice name,
+                        struct slice value, bool *ok)
+{
+    const char *only = cmd_config_fixed_find(fixed, name);
+    if (only != NULL) {
+        *ok = slice_equal(value, slice_text(only)) || slice_equal_fold(value, only);
+        if (!*ok)
+            cmd_config_reject(eval, name,
+                              "can't set immutable config: only this value is supported");
+        return true;
+    }
+    for (uint32_t i = 0; i < LIMITS; i++) {
+        if (!slice_equal_fold(name, limits[i].name)) continue;
+        int64_t number = 0;
+        *ok = slice_int64(value, &number) && (uint64_t)number == limits[i].value;
+        if (!*ok) refuse_fixed(eval, name, true);
+        return true;
+    }
+    return false;
+}
+
+/* Returns whether @value equals what CONFIG GET reports. The placeholder for a secret never matches. */
+static bool is_as_it_is(const struct eval *eval, uint32_t at, struct slice value)
+{
+    struct buf now = {0};
+    config_get(eval->core->config, config_option(at)->name, &now);
+    const bool is_same = slice_equal(value, buf_slice(&now));
+    buf_close(&now);
+    return is_same && !slice_equal(value, slice_text(CONFIG_HIDDEN));
+}
+
+static bool set_option(struct eval *eval, struct slice name, struct slice value,
+                       struct settings *settings)
+{
+    char text[CONFIG_MESSAGE_SIZE];
+    const uint32_t at = config_find(name);
+    CHECK(at < CONFIG_OPTIONS_MAX);
+    if (!config_option(at)->is_live) {
+        if (is_as_it_is(eval, at, value)) return true; /* Tools send all that they have read. */
+        refuse_fixed(eval, name, false);
+        return false;
+    }
+    if (settings->is_set[at]) {
+        cmd_config_reject(eval, name, "duplicate parameter");
+        return false;
+    }
+    settings->is_set[at] = true;
+    if (config_change(&settings->config, at, value, text) != OK) {
+        const bool is_events = slice_equal(slice_text(config_option(at)->name),
+                                           slice_text("notify-keyspace-events"));
+        cmd_config_reject(
+            eval, name, is_events ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." : text);
+        return false;
+    }
+    return true;
+}
+
+/* Sets the node option that @option overrides, whose name and unit may differ from those in Redis. */
+static bool set_overridden(struct eval *eval, const struct cluster_option *option,
+                           struct slice name, struct slice value, struct settings *settings)
+{
+    char text[VALUE_SIZE];
+    int64_t number = 0;
+    if (option->unit == 0) return set_option(eval, name, value, settings);
+    if (option->unit != 1000 || !is_time(value)) {
+        if (!slice_int64(value, &number) || number < 0 || number > INT32_MAX)
+            return cmd_config_reject(eval, name, "argument must be a number that is not negative");
+        (void)snprintf(text, sizeof text, "%" PRIu64, (uint64_t)number * option->unit);
+        value = slice_text(text);
+    }
+    return set_option(eval, slice_text(option->node_option), value, settings);
+}
+
+static bool set_shared(struct eval *eval, struct slice name, struct slice value,
+                       struct settings *settings)
+{
+    const uint32_t at = cluster_options_find(name);
+    const struct cluster_option *option = cluster_options_row(at);
+    struct cluster_value *shared = &settings->shared[at];
+    settings->shared_mask |= 1u << at;
+    if (slice_equal_fold(value, CLUSTER_OPTIONS_DEFAULT)) {
+        *shared = (struct cluster_value){.text = CLUSTER_OPTIONS_DEFAULT};
+        return true;
+    }
+    if (option->node_option != NULL) {
+        if (!set_overridden(eval, option, name, value, settings)) return false;
+        *shared = cluster_options_read(&settings->config, at);
+        return true;
+    }
+    const int choice = cluster_options_choice(option, value);
+    if (choice < 0) return cmd_config_reject_value(eval, name, option);
+    (void)snprintf(shared->text, sizeof shared->text, "%s", option->choices[choice]);
+    return true;
+}
+
+/* One pair; false: an error was replied. */
+static bool set_one(struct eval *eval, struct slice name, struct slice value,
+                    struct settings *settings)
+{
+    bool ok = true;
+    if (cluster_options_is_committed(name)) return cmd_config_check_committed(eval, name, value);
+    if (cluster_options_find(name) < CLUSTER_OPTIONS_COUNT)
+        return set_shared(eval, name, value, settings);
+    if (is_constant(eval, &settings->fixed, name, value, &ok)) return ok;
+    if (config_option(config_find(name)) != NULL) return set_option(eval, name, value, settings);
+    const char *here = config_foreign(name, false);
+    if (here == NULL) here = config_foreign(name, true);
+    return eval_errorf(eval,
+                       "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'%s%s%s",
+                       name.size < 64 ? (int)name.size : 64, (const char *)name.data,
+                       here != NULL ? " (" : "", here != NULL ? here : "", here != NULL ? ")" : "");
+}
+
+/* Whether the machine lets us have so many connections; false: an error was replied. */
+static bool has_room(struct eval *eval, const struct config *config)
+{
+    char text[160];
+    const struct core *core = eval->core;
+    if (config->max_connections <= core->sessions->connection_room) return true;
+    if (config->max_connections <= core->config->max_connections) return true;
+    (void)snprintf(text, sizeof text, "the open file limit allows %" PRIu64 " connections",
+                   core->sessions->connection_room);
+    cmd_config_reject(eval, slice_text("max-connections"), text);
+    return false;
+}
+
+void cmd_config_resetstat(struct eval *eval)
+{
+    global_options_reset_stats(eval->core);
+    global_reset_stats(eval->core);
+    eval_ok(eval);
+}
+
+static void log_names(const struct eval *eval)
+{
+    struct buf names = {0};
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        buf_printf(&names, "%s%.*s", i > 2 ? ", " : "", (int)eval->args[i].size,
+                   (const char *)eval->args[i].data);
+    }
+    logger_write(eval->core, CONFIG_INFO, "options_changed", "options changed by a client: %.*s",
+                 (int)names.size, (const char *)names.data);
+    buf_close(&names);
+}
+
+/* False: an option is named twice (an error was replied). */
+static bool are_different(struct eval *eval)
+{
+    /* The loop is bounded: a longer list must contain an unknown or duplicate option, which set_one() rejects. */
+    for (uint32_t i = 4; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
+        const struct slice name = eval->args[i];
+        for (uint32_t j = 2; j < i && name.size < 64; j += 2) {
+            if (eval->args[j].size != name.size ||
+                strncasecmp((const char *)eval->args[j].data, (const char *)name.data, name.size) !=
+                    0)
+                continue;
+            cmd_config_reject(eval, name, "duplicate parameter");
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Applies all of the pairs on this node, or none. False: an error was replied. */
+static bool set_here(struct eval *eval, struct settings *settings)
+{
+    struct core *core = eval->core;
+    char text[CONFIG_MESSAGE_SIZE];
+    if (!are_different(eval)) return false;
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        if (!set_one(eval, eval->args[i], eval->args[i + 1], settings)) return false;
+    }
+    if (!has_room(eval, &settings->config)) return false;
+    if (config_related(&settings->config, text) != OK)
+        return cmd_config_reject(eval, eval->args[2], text);
+
+    for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
+        if ((settings->shared_mask >> at & 1) == 0) continue;
+        global_options_set(core, at, settings->shared[at].text);
+        cluster_options_override(core->options, at, &settings->config);
+    }
+    for (uint32_t at = 0; at < CONFIG_OPTIONS_MAX; at++)
+        if (settings->is_set[at]) option_overrides_note(core, at);
+    global_options_apply(core, &settings->config);
+    log_names(eval);
+    return true;
+}
+
+static bool sets_cluster_option(const struct eval *eval)
+{
+    /* The loop is bounded as in are_different(). */
+    for (uint32_t i = 2; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
+        if (cluster_options_find(eval->args[i]) < CLUSTER_OPTIONS_COUNT) return true;
+    }
+    return false;
+}
+
+void cmd_config_set(struct eval *eval)
+{
+    if (cmd_config_is_replicating(eval)) {
+        cmd_config_replicate(eval);
+        return;
+    }
+    if (eval->count % 2 != 0) {
+        eval_error(eval, "ERR wrong number of arguments for 'config|set' command");
+        return;
+    }
+    if (eval->count == 4 && slice_equal_fold(eval->args[2], "requirepass")) {
+        cmd_acl_set_requirepass(eval, eval->args[3]);
+        return;
+    }
+    /* A new version must exceed the existing ones, whatever the clocks show. */
+    const bool is_for_cluster = sets_cluster_option(eval);
+    if (is_for_cluster && !cmd_config_collect(eval)) return;
+
+    struct settings *settings = mem_zero(sizeof *settings);
+    settings->config = *eval->core->config;
+    cmd_config_fixed_list(eval->core, &settings->fixed);
+    const bool is_set = set_here(eval, settings);
+    buf_close(&settings->fixed);
+    mem_free(settings);
+    if (is_set && is_for_cluster) {
+        cmd_config_replicate(eval);
+    } else if (is_set) {
+        eval_ok(eval);
+    }
+}

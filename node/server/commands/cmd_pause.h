@@ -1,0 +1,30 @@
+/* cmd_pause.h - CLIENT PAUSE: delays new commands from this node's own clients.
+ *
+ * Commands in progress, commands forwarded by other nodes, Raft and expiry all continue. A stopping node delays
+ * nothing. */
+#ifndef KV_SERVER_COMMANDS_CMD_PAUSE_H
+#define KV_SERVER_COMMANDS_CMD_PAUSE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct command;
+struct core;
+struct session;
+struct slice;
+
+struct cmd_pause {
+    uint64_t until_ms; /* 0: no pause is active. */
+    bool is_all;       /* False: only commands that may write are paused. */
+    /* The session that last requested a pause, and its command count then. A transaction is exempt from its own
+     * pause. */
+    uint64_t session, command_count;
+};
+
+/* During a pause: returns whether the head command of @session must wait, and records that in head.is_paused. */
+bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
+                      const struct slice *args, uint32_t count);
+/* Call before sessions run. Ends the pause when it expires. */
+void cmd_pause_turn(struct core *core);
+
+#endif
