@@ -32,48 +32,33 @@ NAME_COMPARERS = ("node/commands/subcommand.c", "node/commands/manual.c")
 CODE = ("storage", "raft", "node", "client", "tests")
 PRODUCT = ("storage", "raft", "node", "client")
 
-# The layers of the server, from the lowest up. Each is one directory, or several whose modules call each other. Code may use
-# only its own layer and the ones before it.
-LAYERS = (
-    "storage/base",
-    "storage/format",
-    "storage/index",
-    "storage",
-    "raft",
-    "node/resp",
-    "node/config",
-    "node/metadata/bootstrap node/metadata/map",
-    "node/lua",
-    "node/runtime",
-    "node/types/json",
-    "node/engine/batch",
-    "node/session",
-    "node/engine node/engine/jobs node/engine/locks node/engine/memory node/engine/slots",
-    "node/engine/eviction",
-    "node/engine/gc",
-    "node/engine/run",
-    "node/types",
-    "node/acl",
-    "node/search",
-    "node/replication/bus",
-    "node/replication node/replication/forwarding node/replication/membership node/replication/repair",
-    "node/pubsub node/pubsub/feeds node/pubsub/tracking node/commands/ranges node/replication/discovery",
-    "node/monitoring",
-    "node/commands node/commands/multi",
-    "node/commands/script_cache",
-    "node/metrics",
-    "node/commands/data",
-    "node/transactions/twopc/protocol",
-    "node/transactions node/transactions/planner node/transactions/twopc node/transactions/validation node/transactions/scripting",
-    "node/sharding/migration",
-    "node/sharding/global",
-    "node/sharding/router",
-    "node/sharding/control",
-    "node/server/commands",
-    "node/server",
-    "node/server/host",
-)
-LAYER_OF = {room: number for number, layer in enumerate(LAYERS, 1) for room in layer.split()}
+# The subsystems of the server, from the lowest up, as in the map of architecture.md. Each may use only those before it.
+# The same holds for the groups of directories within one; "." is the subsystem's own directory.
+SUBSYSTEMS = {
+    "storage": ("base", "format", "index", "."),
+    "raft": (".",),
+    "node/resp": (".",),
+    "node/config": (".",),
+    "node/metadata": ("bootstrap map",),
+    "node/lua": (".",),
+    "node/runtime": (".",),
+    "node/session": (".",),
+    "node/engine": ("batch", ". jobs locks memory slots", "eviction", "gc", "run"),
+    "node/types": ("json", "."),
+    "node/acl": (".",),
+    "node/search": (".",),
+    "node/replication": ("bus", ". forwarding membership repair", "discovery"),
+    "node/pubsub": (". feeds tracking",),
+    "node/monitoring": (".",),
+    "node/commands": ("ranges", ". multi", "script_cache", "data"),
+    "node/metrics": (".",),
+    "node/transactions": ("twopc/protocol", ". planner twopc validation scripting"),
+    "node/sharding": ("migration", "global", "router", "control"),
+    "node/server": ("commands", ".", "host"),
+}
+LAYER_OF = {os.path.normpath(f"{subsystem}/{name}"): (outer, inner)
+            for outer, (subsystem, groups) in enumerate(SUBSYSTEMS.items())
+            for inner, group in enumerate(groups) for name in group.split()}
 ROOMS = tuple(LAYER_OF)
 # The same for kvctl.
 KVCTL = ("client/kvctl", "client/kvctl/backup", "client/kvctl/copy", "client/kvctl/undo")
@@ -245,7 +230,7 @@ class Tidy:
     def check_code(self, path, text):
         code = without_comments(text)
         if path.startswith(("storage/", "raft/", "node/")) and os.path.dirname(path) not in ROOMS:
-            self.problem(path, 1, "order", "give this directory a layer in LAYERS")
+            self.problem(path, 1, "order", "add this directory to SUBSYSTEMS")
             return
         if path.endswith(".c") and self.folder(path) in ROOMS:
             self.sources[path] = code
@@ -448,6 +433,8 @@ PLANTED = [
     ("order", "node/engine/shard.c", '#include "node/server/core_inner.h"\n'),
     ("order", "node/commands/call.c", '#include "node/sharding/router/router.h"\n'),
     ("order", "node/commands/other/call.c", "int x;\n"),
+    ("order", "node/engine/run/shard_run.c", '#include "node/types/json/json_path.h"\n'),
+    ("order", "node/commands/data/cmd_set.c", '#include "node/metrics/metrics.h"\n'),
     ("order", "node/other.c", "int x;\n"),
     ("order", "node/engine/locks/lock_queue.c", '#include "node/engine/gc/purge.h"\n'),
     ("order", "client/kvctl/ctl.c", '#include "client/kvctl/copy/mirror.h"\n'),

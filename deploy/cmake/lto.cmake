@@ -56,7 +56,8 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still
   # runs on any processor.
   file(GLOB tuned_sources node/commands/data/*.c node/engine/jobs/job*.c node/engine/jobs/write_set*.c
-    node/engine/locks/intents*.c node/transactions/scripting/*.c node/transactions/scripting/*/*.c node/transactions/*.c
+    node/engine/locks/intents*.c node/transactions/scripting/*.c node/lua/*.c
+    node/commands/script_cache/*.c node/transactions/*.c
     node/transactions/planner/*.c node/transactions/twopc/*.c node/transactions/twopc/protocol/*.c node/types/*.c
     storage/index/*.c)
   set_property(SOURCE ${hot_sources} ${tuned_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)

@@ -1,7 +1,7 @@
 /* search_view.h - the search indexes of the whole cluster, for the overview (docs/reference/http-api.md).
  *
  * Core 0 has all definitions, and the numbers of its own replica. The leader of each other shard sends its numbers to
- * every member, in a REPORT_SEARCH (metrics/shard_reports.h). Release 0.4 neither sends nor reads it.
+ * every member, in a REPORT_SEARCH (shard_reports.h). Release 0.4 neither sends nor reads it.
  *
  *   u8 count of numbers   then for each index, by ascending id: u64 id, and the numbers as u64 */
 #ifndef KV_MONITORING_SEARCH_VIEW_H

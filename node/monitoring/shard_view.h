@@ -1,4 +1,4 @@
-/* shard_view.h - the latest reports (metrics/shard_reports.h) of this node's replicas and of every shard's leader.
+/* shard_view.h - the latest reports (shard_reports.h) of this node's replicas and of every shard's leader.
  *
  * Only core 0 has a view. In other cores, and without shards, these functions describe the core's own shard. */
 #ifndef KV_MONITORING_SHARD_VIEW_H

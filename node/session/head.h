@@ -101,11 +101,11 @@ struct head {
     bool wants_alone;        /* The command needs an empty open batch. */
     bool is_wrong_shard;     /* This shard does not own the command's slot. Nothing was executed. */
     uint8_t shard_hint;      /* With is_wrong_shard: the probable owner, or SHARD_NONE. */
-    struct kvlock_waiter *lock;  /* Waiting in KV.LOCK (kvlock.h); NULL: not. */
-    struct blocked *blocked;     /* Waiting for an element (blocking.h); NULL: not. */
-    struct query *query;         /* Executing in slices (node/commands/ranges/query.h); NULL: not. */
-    struct head_acks acks;       /* Waiting for followers. */
-    struct head_read read;       /* Waiting for the log entries that the read must see. */
+    struct kvlock_waiter *lock; /* Waiting in KV.LOCK (kvlock.h); NULL: not. */
+    struct blocked *blocked;    /* Waiting for an element (blocking.h); NULL: not. */
+    struct query *query;        /* Executing in slices (node/commands/ranges/query.h); NULL: not. */
+    struct head_acks acks;      /* Waiting for followers. */
+    struct head_read read;      /* Waiting for the log entries that the read must see. */
     struct head_publish publish; /* Waiting for message delivery. */
     struct head_access access;
     struct head_task task;

@@ -1,6 +1,5 @@
 #include "node/replication/discovery/slot_share.h"
 
-#include "node/pubsub/pubsub.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/replication/bus/topology.h"
 #include "node/replication/forwarding/workers.h"
@@ -201,12 +200,12 @@ static bool store_record(struct slot_shares *state, struct slice record)
     return !is_same;
 }
 
-void slot_share_note_topology(struct core *core, const struct session *session,
+bool slot_share_note_topology(struct core *core, const struct session *session,
                               const uint64_t masters[SHARDS_MAX])
 {
     struct slot_shares *state = state_of(core);
     struct buf record = {0};
-    if (state == NULL) return;
+    if (state == NULL) return false;
     state->informed[session->id % SESSION_COUNT] = session->id;
     buf_u64(&record, host_of(session));
     /* The wall clock orders two loads from nodes that have not heard from each other. */
@@ -221,8 +220,8 @@ void slot_share_note_topology(struct core *core, const struct session *session,
     }
     const bool has_new_shares = store_record(state, buf_slice(&record));
     broadcast(core, buf_slice(&record), 0); /* The peers need the new version in any case. */
-    if (has_new_shares) pubsub_request_acks(core);
     buf_close(&record);
+    return has_new_shares;
 }
 
 static void receive_sync(struct core *core, struct slot_shares *state, uint64_t node, uint8_t kind)

@@ -41,9 +41,9 @@ struct slot_share {
 
 /* Returns the current share. Call it periodically, so that a change gets the right time. */
 struct slot_share slot_share_get(struct core *core);
-/* Call when @session is sent a topology. @masters has the node that it lists for each shard, or 0. Hold the reply with
- * pubsub_hold_replies(), so that the client cannot reach a master before the record does. */
-void slot_share_note_topology(struct core *core, const struct session *session,
+/* Call when @session is sent a topology. @masters has the node that it lists for each shard, or 0. Returns true if the
+ * shares are new: hold the reply until the peers acknowledge, so that the record reaches them before the client. */
+bool slot_share_note_topology(struct core *core, const struct session *session,
                               const uint64_t masters[SHARDS_MAX]);
 /* True while this node, after a restart or a lost connection, fetches the records that it may have missed. The next
  * two functions are reliable only afterwards. */

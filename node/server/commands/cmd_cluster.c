@@ -1,4 +1,4 @@
-/* cmd_cluster.c - the topology for Redis Cluster clients (node/replication/bus/topology.h), in the reply shapes of Redis
+/* cmd_cluster.c - the topology for Redis Cluster clients (topology.h), in the reply shapes of Redis
  * 7. Without shards, the leader is the master of every slot. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -150,7 +150,8 @@ static uint32_t master_count(const struct view *view)
 /* Call after a reply with the topology. */
 static void note_topology(struct eval *eval, const struct view *view)
 {
-    slot_share_note_topology(eval->core, eval->session, view->master_ids);
+    if (slot_share_note_topology(eval->core, eval->session, view->master_ids))
+        pubsub_request_acks(eval->core);
     const bool is_whole_reply = eval->whole == NULL && eval->out == &eval->session->out;
     if (view->map != NULL && is_whole_reply) pubsub_hold_replies(eval->core, eval->session);
 }

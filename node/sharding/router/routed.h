@@ -14,8 +14,8 @@
  * protocols. A session that cannot execute a command returns it, along with all later ones, and closes. It does so
  * with a bulk error, which no script can produce: u8 enum routed_reason, u8 probable owner.
  *
- * A session that has been sent no state is a pipe. It serves an RPC (node/replication/bus/rpc.h), or the unparsed bytes of
- * a client that has sent KV.ROUTE to a node of release 0.3. */
+ * A session that has been sent no state is a pipe. It serves an RPC (node/replication/bus/rpc.h), or the unparsed bytes
+ * of a client that has sent KV.ROUTE to a node of release 0.3. */
 #ifndef KV_SHARDING_ROUTER_ROUTED_H
 #define KV_SHARDING_ROUTER_ROUTED_H
 
