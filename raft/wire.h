@@ -122,6 +122,8 @@ enum wire_type {
     WIRE_TRACKING = 109,
     /* The sender encrypts its data, from WIRE_LEVEL_FINALIZE on, see node/replication/plaintext_guard.h. */
     WIRE_ENCRYPTED = 115,
+    /* The requests that have crashed a node, from WIRE_LEVEL_FINALIZE on. */
+    WIRE_POISON = 120,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

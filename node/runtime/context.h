@@ -37,6 +37,12 @@ enum core_outcome {
     OUTCOME_JOB = 128,      /* The command runs as a job with nested commands (eval_job.h). */
 };
 
+/* What may delay or reject any command. One test of core.filters covers them all. */
+enum core_filter {
+    FILTER_PAUSE = 1,  /* CLIENT PAUSE */
+    FILTER_POISON = 2, /* A request has crashed a node. */
+};
+
 struct core {
     struct config *config;
     struct disk *disk;
@@ -46,8 +52,12 @@ struct core {
     uint64_t now_ms, wall_ms;
     uint64_t tick_ms; /* The next check for timeouts. */
     bool more;        /* Work is left, so the next iteration runs without waiting for an event. */
+    uint8_t filters;  /* enum core_filter */
     uint32_t outcome; /* Of the current command: enum core_outcome. */
     struct buf successor; /* The rewritten form of the last local command, or empty. */
+    /* For a crash report: the session that is being served, and the nested command that is executing. May be NULL. */
+    const struct session *serving;
+    const struct eval *serving_part;
 
     /* Life cycle. */
     char run_id[41];
@@ -90,6 +100,7 @@ struct core {
     struct reach *reach;
     struct plaintext_guard *plaintext_guard;
     struct pings *pings;
+    struct poison *poison;
     struct fanout *fanout;
     struct queries *queries;
     struct feeds *feeds;
