@@ -83,6 +83,7 @@ enum wire_type {
     WIRE_FORWARD_CREDIT = 67,
     WIRE_FORWARD_LOGIN = 90,
     WIRE_FORWARD_CANCEL = 106, /* from WIRE_LEVEL_CHUNKS on */
+    WIRE_FORWARD_WAIT = 121,   /* from WIRE_LEVEL_FINALIZE on */
     /* Comparing and repairing, see node/replication/repair/audit.h and node/replication/repair/repair_values.h. */
     WIRE_CHECK_ASK = 68,
     WIRE_CHECK_TELL = 69,

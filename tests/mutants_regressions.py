@@ -157,9 +157,9 @@ MUTANTS = [
     ),
     (
         "forwarding: a command that reads from the disk gets no keepalives",
-        "node/replication/forwarding/proxy.c",
-        "head->fetch != NULL)",
-        "false)",
+        "node/session/wait_reason.c",
+        '"disk_read", READS, true',
+        '"disk_read", READS, false',
         ["scenarios slow_reads.a_follower_keeps"],
     ),
     (

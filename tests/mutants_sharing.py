@@ -137,7 +137,7 @@ MUTANTS = [
     (
         "sharing: a batch keeps its locks during a long read",
         "node/engine/jobs/write_set.c",
-        "if (!is_idle) limit_batched_read(part);",
+        "if (reason == WAIT_RUNNING) limit_batched_read(part);",
         "if (false) limit_batched_read(part);",
         ["scenarios twopc_sharing.long_read"],
     ),

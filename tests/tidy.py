@@ -306,6 +306,8 @@ class Tidy:
             if (deterministic and path not in NAME_COMPARERS
                     and re.search(r"\b(strn?cmp|manual_lists|slice_equal\w*)\(.*command->name\b", line)):
                 self.problem(path, number, "command", "do not classify a command by its name: use a column of commands.def")
+            if deterministic and path != "node/engine/eval.c" and re.search(r"->(waits = true|is_later =)", line):
+                self.problem(path, number, "wait", "give the reason of a wait: use eval_defer() or eval_defer_local()")
             if deterministic and path not in TRUSTED_LOOKUPS and "command_find_trusted" in line:
                 self.problem(path, number, "command", "a client's bytes must not name an internal command: use command_find()")
             if re.search(r"\bgoto\s+(?!cleanup\b)", line):
@@ -444,6 +446,7 @@ PLANTED = [
     ("call", "storage/log.c", "void log_go(void)\n{\n    host_go();\n}\n"),
     ("order", "client/kv.c", '#include "node/server/core.h"\n'),
     ("order", "node/server/host/host_loop.c", '#include "client/kv.h"\n'),
+    ("wait", "node/server/core.c", "void core_go(void)\n{\n    eval->waits = true;\n}\n"),
     ("banned", "storage/log.c", "void log_go(void)\n{\n    printf(0);\n}\n"),
     ("banned", "node/server/core.c", "void core_go(void)\n{\n    x = time(0);\n}\n"),
     ("banned", "raft/wire.c", "void wire_go(void)\n{\n    x = malloc (3);\n}\n"),

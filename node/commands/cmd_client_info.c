@@ -10,8 +10,10 @@
 #include "node/runtime/context.h"
 #include "node/session/session.h"
 #include "raft/peer.h"
+#include "node/monitoring/wait_view.h"
 
 #define FLAGS_SIZE 16u
+#define SHOWN_WAIT_MS 100u
 
 static const char *text_of(const char *text)
 {
@@ -40,7 +42,7 @@ static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
     if (push_is_monitor(session->push)) *at++ = 'O';
     if (push_is_used(session)) *at++ = 'P';
     if (txn_is_open(session)) *at++ = 'x';
-    if (blocking_is_blocked(session) || session->head.is_paused) *at++ = 'b';
+    if (blocking_is_blocked(session) || session->head.wait == WAIT_CLIENT_PAUSE) *at++ = 'b';
     if (tracker != NULL) *at++ = 't';
     if (tracker != NULL && tracker->is_broken) *at++ = 'R';
     if (tracker != NULL && (tracker->flags & TRACKING_BCAST) != 0) *at++ = 'B';
@@ -101,4 +103,17 @@ void cmd_client_describe(const struct core *core, const struct session *session,
                session->last_part != NULL ? "|" : "", text_of(session->last_part),
                login_name(session), tracker != NULL ? (int64_t)tracker->redirect : -1,
                session->protocol, text_of(session->library), text_of(session->library_version));
+}
+
+void cmd_client_describe_wait(const struct core *core, const struct session *session,
+                              struct buf *out)
+{
+    const struct wait_event event = wait_view_describe(core, session);
+    /* A command that is merely in progress, such as CLIENT LIST itself, keeps the fields of Redis. */
+    if (event.reason == WAIT_NONE || event.age_ms < SHOWN_WAIT_MS) return;
+
+    CHECK(out->data[out->size - 1] == '\n');
+    out->size--;
+    buf_printf(out, " wait=%s wait-ms=%" PRIu64 " blocked-by=%s\n",
+               wait_rule_of(event.reason)->name, event.age_ms, event.blocker);
 }

@@ -13,6 +13,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
+#include "node/config/config_listeners.h"
 
 #define CONFIG_PREZERO_ALIAS "prewrite" /* The name of the option prezero up to version 0.3. */
 #define CONFIG_PATH_MAX 1024u
@@ -133,6 +134,7 @@ struct config {
     uint64_t segment_size; /* segment-size, default 32mb */
     /* idle-timeout, 0: never; a client that neither asks nor waits is closed */
     uint64_t idle_timeout_ms;
+    uint64_t queue_timeout_ms; /* queue-timeout, 0: never */
     /* handshake-timeout: for TLS, a peer's HELLO, and the rest of a begun command */
     uint64_t handshake_timeout_ms;
     uint64_t slowlog_us; /* UINT64_MAX: none */
@@ -182,25 +184,6 @@ enum err config_finish(struct config *config, char *message);
 /* Whether connections from other machines can reach this listener; false when it is off. A name other
  * than localhost counts as reachable. */
 bool config_address_public(const struct config_address *address);
-
-enum config_listener {
-    CONFIG_CLIENT,
-    CONFIG_CLUSTER,
-    CONFIG_PEER,
-    CONFIG_HTTP,
-    CONFIG_TLS_CLIENT,
-    CONFIG_TLS_CLUSTER,
-    CONFIG_TLS_HTTP,
-    CONFIG_LISTENER_COUNT
-};
-const char *config_listener_name(enum config_listener listener); /* of its option */
-const struct config_address *config_listener_address(const struct config *config,
-                                                     enum config_listener listener);
-/* Which connections a listener takes now. It may be both kinds; one that is off takes neither. */
-bool config_takes_plain(const struct config *config, enum config_listener listener);
-bool config_takes_tls(const struct config *config, enum config_listener listener);
-/* The one by which such a client comes. */
-enum config_listener config_listener_for(const struct config *config, bool is_cluster, bool is_tls);
 
 /* The options as a table, for --help, CONFIG GET and docs: NULL past the end. */
 struct config_option {

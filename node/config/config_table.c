@@ -254,6 +254,10 @@ const struct row config_rows[] = {
     LIVE(idle_timeout_ms, KIND_MS, "idle-timeout", "0",
          "milliseconds after which an idle client is disconnected; 0: never", "0 to 86400000",
          .max = 86400000),
+    LIVE(
+        queue_timeout_ms, KIND_MS, "queue-timeout", "300000",
+        "milliseconds that a command may wait for locks and admission before it fails; 0: no limit",
+        "0 to 86400000", .max = 86400000),
     LIVE(handshake_timeout_ms, KIND_MS, "handshake-timeout", "10000",
          "milliseconds allowed for a TLS or peer handshake, for a client to authenticate, and for "
          "the rest of a partly received command",

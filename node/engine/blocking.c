@@ -327,7 +327,7 @@ void blocking_wait(struct eval *eval, const struct blocking_request *request)
     if (eval->session->head.task.restart != NULL) distributed_forget(eval->session);
     if (blocking_is_cancelled(blocked)) wake(blocked);
     work_charge(&eval->shard->work, request->key_count);
-    eval->waits = true;
+    eval_defer(eval, WAIT_BLOCKED);
     task_abort(eval);
 }
 

@@ -118,7 +118,8 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
     struct shard *shard = eval->shard;
     struct head_restart *restart = distributed_restart_of(eval->session);
     const uint64_t now_ms = eval->core->now_ms;
-    shard->intents.has_waiters = eval->waits = true;
+    shard->intents.has_waiters = true;
+    eval_defer(eval, is_in_doubt ? WAIT_IN_DOUBT : WAIT_LOCK);
     if (restart->locked_ms == 0) restart->locked_ms = now_ms;
     /* A follower may never see a busy key between two intents, so the read goes to the leader. */
     if (eval->is_local && (eval->command->flags & (CMD_HERE | CMD_LOCAL)) == 0)
@@ -201,7 +202,7 @@ COLD void distributed_note_abandoned(const struct job *job)
         struct job *other = shard->jobs.list[i];
         struct head_restart *restart = other->eval.session->head.task.restart;
         if (!departure_is_near(demotable_age_ms(shard, other->eval.session), limit_ms) ||
-            !job_is_waiting(other))
+            !wait_is_queued(job_wait(other)))
             continue;
         /* Wound-wait requires that a job keeps its priority. */
         other->eval.session->head.is_demoted = restart->needs_priority = true;
@@ -220,15 +221,17 @@ bool distributed_may_begin(struct eval *eval)
     if (restart->ownership_revision != shard->ownership->marker_revision) {
         restart->is_distributed = head->is_long = false;
         eval->core->more = true;
-        return false;
+        return eval_defer(eval, WAIT_RUNNING);
     }
     if (eval->core->now_ms < restart->retry_ms) {
         if (restart->retry_ms < sharding->deadline_ms) sharding->deadline_ms = restart->retry_ms;
-        return false;
+        const bool has_failed = restart->last_failure_ms != 0 &&
+                                restart->retry_ms <= restart->last_failure_ms + DELAY_MS_MAX;
+        return eval_defer(eval, has_failed ? WAIT_SHARD_DOWN : WAIT_LOCK);
     }
     if (!read_admission_request(eval)) return false;
     if (shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX)
-        return !ownership_is_paused(shard);
+        return !ownership_is_paused(shard) || eval_defer(eval, WAIT_MIGRATION);
     /* The command holds no locks yet, so it can wait for any time. */
     distributed_park(&shard->jobs.unadmitted, eval->session);
     return false;

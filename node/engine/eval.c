@@ -81,7 +81,7 @@ static COLD bool waits_for_roll_forward(struct eval *eval, struct slice key)
         lock_wait(eval, LOCK_BY_ROLL_FORWARD);
     if (eval->job != NULL) job_exit_if_aborted(eval->job);
     if (eval->task == NULL) return true;
-    eval->waits = true;
+    eval_defer(eval, WAIT_LOCK);
     task_exit(eval, TASK_WAITS);
 }
 
@@ -162,7 +162,7 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
     }
     /* It is when what gathers is proposed. */
     eval->session->head.wants_alone = true;
-    eval->waits = true;
+    eval_defer(eval, WAIT_APPLY);
     return false;
 }
 
@@ -354,7 +354,7 @@ static bool put_large(struct eval *eval, struct slice key, struct slice value, u
     if (!eval_fits_disk(eval, front + value.size)) return false;
     if (!batches_open_empty(&shard->batches)) {
         eval->session->head.wants_alone = true;
-        eval->waits = true;
+        eval_defer(eval, WAIT_APPLY);
         return false;
     }
     (void)buf_reserve_exact(&built, front + value.size + 8);
@@ -607,4 +607,17 @@ NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)
     shard->value_raw_size = mark->value_raw_size;
     shard->value_stored_size = mark->value_stored_size;
     shard->packed_count = mark->packed_count;
+}
+
+bool eval_defer(struct eval *eval, enum wait_reason reason)
+{
+    eval->waits = true;
+    return eval->session != NULL && session_defer(eval->session, reason);
+}
+
+bool eval_defer_local(struct eval *eval, bool is_later, enum wait_reason reason)
+{
+    if (is_later) session_defer(eval->session, reason);
+    eval->is_later = is_later;
+    return is_later;
 }

@@ -3,7 +3,7 @@
  * It reads keys and adds effects through eval_* and writes its reply; it never waits. What it read and wrote decides
  * when the reply may leave, which eval tracks by itself.
  *
- * A call that needs the disk or more time returns false and sets eval.waits. The function then returns, and runs again
+ * A call that needs the disk or more time returns eval_defer(). The function then returns, and runs again
  * later. So it must have written no reply and added no effect before its last call that can fail. */
 #ifndef KV_ENGINE_EVAL_H
 #define KV_ENGINE_EVAL_H
@@ -69,6 +69,11 @@ struct eval {
 /* A command that is about to be evaluated: its reply goes to @session, and it sees what the leader does. */
 struct eval eval_begin(struct shard *shard, struct session *session, const struct command *command,
                        const struct slice *args, uint32_t count);
+
+/* The command runs again later. Returns false. */
+bool eval_defer(struct eval *eval, enum wait_reason reason);
+/* The same for a local command, if @is_later. Returns @is_later. */
+bool eval_defer_local(struct eval *eval, bool is_later, enum wait_reason reason);
 
 /* ---- keys, as evaluation sees them ------------------------------------------------------------------ */
 

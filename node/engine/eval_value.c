@@ -12,7 +12,7 @@
 static NOINLINE bool no_value(struct eval *eval, enum err err)
 {
     if (err == ERR_AGAIN) {
-        eval->waits = true;
+        eval_defer(eval, WAIT_DISK_READ);
         return false;
     }
     if (err != ERR_TOO_BIG) {

@@ -35,6 +35,6 @@ bool first_clock_defers(struct eval *eval)
         return false;
     if (!may_be_ahead(shard) || !is_first(shard)) return false;
 
-    eval->waits = true;
+    eval_defer(eval, WAIT_CLOCK);
     return true;
 }

@@ -153,13 +153,6 @@ uint64_t shard_value_size_max(const struct shard *shard);
 uint64_t shard_reply_limit(const struct shard *shard);
 /* The largest reply that can be forwarded to the origin node of @session; UINT64_MAX for a local client. */
 uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct session *session);
-/* A job, the sweeper or a script is at work, for which commands may have to wait. */
-static inline bool shard_works_long(const struct shard *shard)
-{
-    return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0 ||
-           shard->jobs.roll_forward != NULL || shard->eviction.has_waiters ||
-           shard->block_writer.stalls_pushes || shard->intents.databases != 0;
-}
 /* There is space for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);
 /* And for those of single elements, which may be millions: they leave space for DEL and FLUSHDB. */

@@ -274,7 +274,8 @@ static void collect_clients(struct metrics *metrics)
 {
     LIST_EACH(struct session, session, &metrics->core->sessions->all, all) {
         if (session_is_proxy(session)) continue;
-        metrics->clients.blocked += blocking_is_blocked(session) || session->head.is_paused;
+        metrics->clients.blocked += blocking_is_blocked(session) ||
+                                    session->head.wait == WAIT_CLIENT_PAUSE;
         metrics->clients.listening += push_is_used(session);
         metrics->clients.watching += txn_watches(session) > 0;
         metrics->clients.watched += txn_watches(session);

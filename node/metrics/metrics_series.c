@@ -40,6 +40,20 @@ bool metrics_of_stages(struct core *core, uint32_t at, struct metric_series *ser
     return true;
 }
 
+bool metrics_of_waits(struct core *core, uint32_t at, struct metric_series *series)
+{
+    if (at >= WAIT_REASON_COUNT) return false;
+    const struct wait_total *total = &core->sessions->waits[at];
+    /* The most common reason is always present, so that the metric exists from the start. */
+    if (at == WAIT_NONE || (total->sum_ms == 0 && at != WAIT_RUNNING)) return true;
+
+    series->name = wait_rule_of(at)->name;
+    series->value = series->column == WAITS_CLIENTS   ? total->count
+                    : series->column == WAITS_LONGEST ? total->longest_ms
+                                                      : total->sum_ms * 1000;
+    return true;
+}
+
 /* ---- families: the groups of COMMAND DOCS --------------------------------------------------------------------- */
 
 static const char *const families[] = {

@@ -30,6 +30,10 @@ bool metrics_of_build(struct core *core, uint32_t at, struct metric_series *seri
 const char *metrics_owner_name(uint32_t owner);
 void metrics_owner_sizes(struct core *core, uint64_t sizes[OWNER_COUNT]);
 
+/* One series per reason that a client has waited for. */
+enum metrics_wait_column { WAITS_CLIENTS, WAITS_LONGEST, WAITS_TIME };
+bool metrics_of_waits(struct core *core, uint32_t at, struct metric_series *series);
+
 /* One series per database in use. */
 enum metrics_database_column { DATABASE_KEYS, DATABASE_SIZE, DATABASE_SIZE_MAX };
 bool metrics_databases(struct core *core, uint32_t at, struct metric_series *series);

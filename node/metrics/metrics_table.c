@@ -480,6 +480,8 @@ static const struct metric stats[] = {
              CORE(stats.abandoned_closed),
              .help = "Connections whose waiting commands were shed because the client had left.",
              .act = "If it increases, clients time out: look for slow disks and hot keys")},
+    {COUNTER(.info = "queue_timeouts", .metric = "queue_timeouts_total", CORE(stats.queue_timeouts),
+             .help = "Commands that this node, as a leader, rejected at `queue-timeout`.")},
     {COUNTER(.info = "peer_links_refused", CORE(stats.links_refused),
              .help = "Connections rejected by the `peer` listener.",
              .act = "If it increases, check the log for the source and the reason")},

@@ -483,6 +483,7 @@ void doctor_tick(struct core *core)
     doctor_check_flood(core);
     if (has_state) doctor_check_scripts(core);
     if (has_state) doctor_check_stalls(core);
+    if (has_state) doctor_check_waits(core);
     doctor_check_members(core);
     if (has_state) doctor_check_cluster(core);
     if (has_state) doctor_check_backups(core, doctor);

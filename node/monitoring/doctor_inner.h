@@ -155,6 +155,7 @@ void doctor_check_connections(struct core *core);
 void doctor_check_flood(struct core *core);
 void doctor_check_scripts(struct core *core);
 void doctor_check_stalls(struct core *core);
+void doctor_check_waits(struct core *core);
 void doctor_check_members(struct core *core); /* tracks reachability; needs no replica */
 void doctor_check_cluster(struct core *core);
 void doctor_check_backups(struct core *core, struct doctor *doctor);

@@ -1,19 +1,23 @@
-/* doctor_waits.c - health checks for recurring causes of client latency: stalls and slow scripts.
+/* doctor_waits.c - health checks for causes of client latency: stalls, slow scripts and long waits.
  *
- * Each cause has a bitmap with one bit per recent check, the newest in the lowest bit. A set bit means that the
+ * A recurring cause has a bitmap with one bit per recent check, the newest in the lowest bit. A set bit means that the
  * cause occurred at that check. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
 #include "node/monitoring/stalls.h"
 #include "node/runtime/context.h"
+#include "node/monitoring/wait_view.h"
+#include "node/session/session.h"
 
 #define WINDOW ((UINT64_C(1) << 60) - 1) /* a minute */
 /* an open finding stays open while one of these bits is set */
 #define RECENT ((UINT64_C(1) << 20) - 1)
 #define STALLS 5u
-#define SCRIPT_CHECKS 8u /* more checks than one script spans under the default time limit */
+#define LONG_WAIT_MS 5000u /* Redis replies BUSY after as long. */
+#define SCRIPT_CHECKS 8u   /* more checks than one script spans under the default time limit */
 
 /* Returns how long the cause has been recurring (at least 1), or 0 if it is not. Clears @checks once the cause has
  * ended. */
@@ -97,4 +101,28 @@ void doctor_check_stalls(struct core *core)
         "The member stalled at least %u times within a minute, which delays %s. Last stall: %s.",
         STALLS, is_leader ? "the clients of all members because it is the leader" : "its clients",
         past->text);
+}
+
+void doctor_check_waits(struct core *core)
+{
+    const struct session *sessions[WAIT_VIEW_MAX];
+    const uint64_t count = wait_view_longest(core, LONG_WAIT_MS, sessions, WAIT_VIEW_MAX);
+    char advice[FINDING_TEXT_SIZE];
+    if (count == 0) return;
+
+    /* A long command that makes progress is a problem only if others wait, and they show the cause better. */
+    const struct session *longest = sessions[0];
+    for (uint64_t i = count < WAIT_VIEW_MAX ? count : WAIT_VIEW_MAX; i-- > 0;) {
+        if (wait_view_current(core, sessions[i]).reason != WAIT_RUNNING) longest = sessions[i];
+    }
+
+    const struct wait_event event = wait_view_describe(core, longest);
+    const struct wait_rule *rule = wait_rule_of(event.reason);
+    (void)snprintf(advice, sizeof advice, "`CLIENT LIST` shows all waits. %s", rule->advice);
+    const bool is_note = count == 1 && event.reason == WAIT_RUNNING;
+    doctor_observe(
+        core, DOCTOR_LONG_WAITS, is_note ? FINDING_NOTE : FINDING_WARNING, NULL, event.age_ms,
+        advice, "%" PRIu64 " client%s waited more than %u s for a reply. The wait of %s: %s%s%s.",
+        count, count == 1 ? " has" : "s have", LONG_WAIT_MS / 1000, longest->address, rule->name,
+        event.blocker[0] != 0 ? ", blocked by " : "", event.blocker);
 }

@@ -22,6 +22,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
 #include "node/session/user.h"
+#include "node/monitoring/wait_view.h"
 
 #define LAGGING_MS 1000u
 
@@ -399,6 +400,7 @@ void overview_put(struct core *core, const struct session *session, const struct
     undo_view_json(core, &json);
     search_view_json(core, index_databases, &json);
     json_text(&json, "user", user != NULL ? user->name : NULL);
+    wait_view_json(core, &json);
     json_end(&json);
 }
 

@@ -167,14 +167,15 @@ const struct fanout_reply *fanout_call(struct eval *eval, enum fanout_kind kind,
         return &empty;
     }
     if (!fanout_has_begun(eval)) {
-        eval->is_later = kind == FANOUT_LIST && core->fanout->list_count >= LISTS_MAX;
+        eval_defer_local(eval, kind == FANOUT_LIST && core->fanout->list_count >= LISTS_MAX,
+                         WAIT_PEERS);
         if (eval->is_later) return NULL;
         begin(core, eval->session, kind, body);
     }
 
     struct pending_call *call = find_call(core, call_id(core, eval->session->head.acks.fanout));
     CHECK(call != NULL);
-    eval->is_later = !is_complete(core, call);
+    eval_defer_local(eval, !is_complete(core, call), WAIT_PEERS);
     if (eval->is_later) return NULL;
     admit_next_list(core, call);
     return &call->sum;

@@ -13,7 +13,7 @@ struct core_stats {
     uint64_t client_commands_total; /* Of this node's own clients: not those forwarded to it. */
     /* The parts of bytes_in_total and bytes_out_total that core 0 has exchanged with routers and other cores. */
     uint64_t internal_in_size, internal_out_size;
-    uint64_t evicted_clients, abandoned_closed;
+    uint64_t evicted_clients, abandoned_closed, queue_timeouts;
     uint64_t keyspace_hits, keyspace_misses;
     uint64_t handoffs_total, handoff_commands_total;
     uint64_t blocks_written, blocks_read;

@@ -17,7 +17,7 @@ static struct job *job_of(const struct eval *eval)
 static _Noreturn void restart(struct eval *eval)
 {
     if (job_reads_snapshot(job_of(eval))) job_abort(job_of(eval));
-    eval->waits = true;
+    eval_defer(eval, WAIT_RUNNING);
     task_exit(eval, TASK_WAITS);
 }
 
@@ -69,9 +69,9 @@ static void await_indexer(struct eval *eval)
 {
     indexer_note_waiter(eval->core);
     if (eval->write_set != NULL) {
-        write_set_pause(eval, true);
+        write_set_pause(eval, WAIT_INDEXER);
     } else if (eval->job != NULL) {
-        job_pause(eval->job, true);
+        job_pause(eval->job, WAIT_INDEXER);
     } else {
         task_work(eval, eval->task->units >= 0 ? (uint64_t)eval->task->units + 1 : 0);
     }
@@ -99,7 +99,7 @@ static void lock_database(struct eval *eval)
     } else if (eval->job != NULL) {
         while (!job_lock_database(eval->job, eval->database)) {
             job_exit_if_aborted(eval->job);
-            job_pause(eval->job, true);
+            job_pause(eval->job, WAIT_LOCK);
         }
         job_await_applied(eval->job);
         /* A SWAPDB that was in flight when the job began is no conflict, but the index now covers other keys. */

@@ -9,7 +9,6 @@
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
-#include "node/sharding/router/router_search.h"
 #include "node/sharding/router/txn_large.h"
 
 /* A pause of the process between reading a request and reading its FIN must not look like a timeout. */
@@ -25,18 +24,6 @@ static bool is_uncharged_login(const struct head *head, const struct command *co
            (traits_has(command, TRAIT_CHANGES_USER) || traits_has(command, TRAIT_AUTH_OPTION));
 }
 
-NOINLINE void abandon_note_deferred(struct session *session)
-{
-    struct head *head = &session->head;
-    head->is_deferred = true;
-    /* Reading and compressing its values are part of its execution. */
-    if (fetch_waits(head->fetch) || prepare_is_running(head->prepare)) {
-        head->task.grace_count = 1;
-    } else if (head->task.grace_count > 0) {
-        head->task.grace_count--;
-    }
-}
-
 /* True if a large request is being transferred or parsed, or has only just arrived. */
 static bool is_arriving(const struct core *core, const struct session *session)
 {
@@ -44,18 +31,12 @@ static bool is_arriving(const struct core *core, const struct session *session)
     return session_input(session) > MIB && session->active_ms + ELAPSED_MS_MAX > core->now_ms;
 }
 
-static bool is_running(const struct core *core, const struct session *session)
+static enum wait_shed shed_rule(const struct head *head)
 {
-    const struct head *head = &session->head;
     /* Under contention, a transaction may restart too often to be seen waiting. */
-    if (head->task.orphan == HEAD_ORPHAN_LOST) return false;
-    if (head->task.job != NULL) return !job_is_waiting(head->task.job);
-    if (head->query != NULL || head->slots.cursor != 0 || router_search_is_running(session))
-        return true;
-
-    const bool awaits_shard = head->task.restart != NULL &&
-                              core->now_ms < head->task.restart->retry_ms;
-    return head->task.grace_count > 0 && !session->is_parked && !awaits_shard;
+    if (head->task.orphan == HEAD_ORPHAN_LOST) return WAIT_SHED_ALWAYS;
+    /* A job keeps its work while backpressure or a migration holds it back. */
+    return wait_rule_of(head->task.job != NULL ? job_wait(head->task.job) : head->wait)->shed;
 }
 
 /* Whatever queue the head command is in, it has no effect until it leaves the session's input. */
@@ -69,16 +50,16 @@ static bool may_shed_head(const struct core *core, struct session *session,
     if (head->blocked != NULL && !session_is_proxy(session) &&
         (!head->blocked->is_ordinary || head->blocked->away.fate != BLOCKING_NOT_EXECUTED))
         return false;
-    if (!head->is_deferred)
+    if (head->wait == WAIT_NONE)
         return session->trusted_size == 0 && !txn_large_is_running(session) &&
                !is_arriving(core, session);
 
-    if (command == NULL || head->lock != NULL || head->acks.is_begun) return false;
+    if (command == NULL || shed_rule(head) == WAIT_SHED_NEVER) return false;
     if (session->login->has_global_change || query_has_begun(session)) return false;
     if (traits_has(command, TRAIT_OPERATOR) || traits_has(command, TRAIT_ADMIN)) return false;
     if ((command->flags & CMD_LOCAL) != 0) return is_uncharged_login(head, command);
 
-    if (!is_running(core, session)) return true;
+    if (shed_rule(head) == WAIT_SHED_ALWAYS) return true;
     head->task.orphan = HEAD_ORPHAN_SPARED;
     return kind == DEPARTURE_TIMED_OUT && (command->flags & CMD_WRITE) == 0;
 }
@@ -215,7 +196,7 @@ static bool may_have_unfinished_write(const struct session *session)
     if (session_awaits_replies(session))
         return session->head.blocked != NULL || pending_has_write(queue_of(session));
 
-    if (!session->head.is_deferred)
+    if (session->head.wait == WAIT_NONE)
         return session_input(session) > 0 && !list_empty(&session->ready);
     return session->guess != NULL && (session->guess->flags & CMD_WRITE) != 0;
 }

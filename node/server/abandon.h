@@ -28,8 +28,6 @@
 struct core;
 struct wire_frame;
 
-/* Call after each dispatch that leaves the head command of @session in its input. */
-void abandon_note_deferred(struct session *session);
 void abandon_tick(struct core *core);
 /* Call when the socket of @session has broken. True if the session must continue, because a write may be running. */
 bool abandon_outlives_reset(struct core *core, struct session *session);

@@ -43,6 +43,7 @@
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 #include "storage/store_snapshot.h"
+#include "node/server/wait_tick.h"
 
 #define TICK_MS 50u
 #define IDLE_AFTER_MS 1000u
@@ -413,7 +414,6 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     readindex_tick(core);
     forward_tick(core);
     workers_tick(core, &core->relay->workers);
-    proxy_tick(core);
     query_tick(core, false);
     feeds_tick(core);
     search_cursor_tick(core);
@@ -793,6 +793,7 @@ void core_check(const struct core *core)
         count++;
     }
     CHECK(count == core->proxies->count);
+    wait_tick_check(core);
     feeds_check(core->feeds);
     indexer_check(core);
     core_sharding_check(core);

@@ -20,14 +20,12 @@
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/txn_large.h"
 #include "storage/base/mem.h"
-#include "node/sharding/router/router_search.h"
+#include "node/server/wait_tick.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
 #define INPUT_PAUSE_SIZE                                                                           \
-    (256u * KIB) /* unread input at which reading stops while the session waits */
-#define UNAUTHENTICATED_SIZE                                                                       \
-    (16u * KIB)                   /* of an argument, of input that waits, and of unread replies */
+    (256u * KIB)                  /* unread input at which reading stops while the session waits */
 #define BULKY_MS 2000u            /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u             /* after which a session gives its buffers back, */
 #define IDLE_TICK_MAX 512u        /* as do at most this many in one tick */
@@ -66,14 +64,8 @@ static bool may_run(const struct session *session)
 {
     if (session->closing) return false;
     if (session->wait_count >= SESSION_PIPELINE_MAX) return false;
-    /* The origin tells how much of its replies the client has taken: a slow client is felt here too. */
-    if (session_is_proxy(session)) {
-        const uint64_t waiting = session_end(session) - session->sent;
-        return session->proxy.answered_bytes + waiting < session->proxy.credit + OUTPUT_PAUSE_SIZE;
-    }
     if (session->route != NULL && session->route->is_pipe) return false;
-    return session_end(session) - session->sent <
-           (session->user != NULL ? session->unread.room : UNAUTHENTICATED_SIZE);
+    return !session_is_output_full(session);
 }
 
 /* A forwarded request arrives all at once, and may have millions of arguments. */
@@ -314,7 +306,8 @@ static bool run_session(struct core *core, struct session *session, const struct
 {
     const struct resp_limits limits = limits_of(core);
     struct resp_parser *parser = &session->parser;
-    if (session->head.is_paused || (session->head.lock != NULL && kvlock_sleeps(session)))
+    if (session->head.wait == WAIT_CLIENT_PAUSE ||
+        (session->head.lock != NULL && kvlock_sleeps(session)))
         return false;
     if (fetch_waits(session->head.fetch)) {
         sessions_mark_ready(core, session);
@@ -353,7 +346,7 @@ static bool run_session(struct core *core, struct session *session, const struct
                                             : core_run(core, session, parser->args,
                                                        parser->arg_count, request);
         if (result == CORE_LATER) {
-            abandon_note_deferred(session);
+            wait_state_record(session);
             /* An array stays parsed: one with very many arguments may come back many times. */
             if (parser->is_inline) resp_parser_next(parser);
             if (!blocking_sleeps(session) && !session_is_routing(session) && !session->is_parked)
@@ -444,9 +437,10 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
 {
     const bool must_read = backlog_update(core, session);
     count_requests(core, session);
-    const bool blocked = !must_read && (!list_empty(&session->ready) || !may_run(session) ||
-                                        session->head.lock != NULL || session_is_routing(session) ||
-                                        session->head.blocked != NULL || session->head.is_paused);
+    const bool blocked = !must_read &&
+                         (!list_empty(&session->ready) || !may_run(session) ||
+                          session->head.lock != NULL || session_is_routing(session) ||
+                          session->head.blocked != NULL || session->head.wait == WAIT_CLIENT_PAUSE);
     uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE : INPUT_PAUSE_SIZE;
     if (session->user == NULL) input_max = UNAUTHENTICATED_SIZE;
     const bool pause = (blocked && session_input(session) >= input_max) ||
@@ -629,16 +623,15 @@ static bool is_overdue(const struct core *core, const struct session *session)
 {
     const struct config *config = core->config;
     const uint64_t now = core->now_ms;
-    if (session->head.is_paused || session_is_upstream(session) || session_is_routing(session))
+    if (session->head.wait == WAIT_CLIENT_PAUSE || session_is_upstream(session) ||
+        session_is_routing(session))
         return false;
     if (session->begun_ms != 0 && !session->paused && list_empty(&session->ready) &&
         now - session->begun_ms >= config->handshake_timeout_ms &&
         now - session->active_ms >= config->handshake_timeout_ms) {
         return true; /* A command was begun and no more of it came. */
     }
-    if (!list_empty(&session->ready) &&
-        (shard_works_long(core->shard) || router_search_is_running(session)))
-        return false;
+    if (wait_is_delay(session->wait.sampled)) return false;
     /* It waits to be told something. */
     if (push_is_used(session) || push_is_monitor(session->push)) return false;
     if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session_is_forwarding(session) ||
@@ -686,6 +679,7 @@ void core_tick_clients(struct core *core)
     const bool is_led = shard_ready(core->shard) || leader_peer(core) != NULL;
     bool is_first = true;
     uint32_t trimmed = 0;
+    wait_tick(core);
     LIST_EACH(struct session, proxy, &core->proxies->all, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, proxy)) trimmed++;
     }

@@ -44,9 +44,15 @@ static struct shard *group_of(struct core *core)
     return core->shard;
 }
 
+/* For a callee that gives its own reason if it is not done. */
 static enum core_result done_if(bool is_done)
 {
     return is_done ? CORE_DONE : CORE_LATER;
+}
+
+static enum core_result done_or(bool is_done, struct session *session, enum wait_reason reason)
+{
+    return is_done ? CORE_DONE : core_defer(session, reason);
 }
 
 /* Like core_fail(), and also aborts an open transaction. */
@@ -131,7 +137,7 @@ static NOINLINE enum core_result run_local(struct shard *shard, struct session *
                                            const struct call *call)
 {
     if (traits_has(call->command, TRAIT_REPORTS_ROLE) && !may_report(shard->core, session, call))
-        return CORE_LATER;
+        return core_defer(session, WAIT_READ_INDEX);
     struct eval eval = eval_begin(shard, session, call->command, call->args, call->count);
     call->command->function(&eval);
     if (eval.is_later) return CORE_LATER;
@@ -176,7 +182,7 @@ static COLD enum core_result avoid_overdue(struct shard *shard, struct session *
     if (call->command->query == QUERY_POINT)
         return done_if(query_run(shard, session, call->command, call->args, call->count));
     session->head.task.needs_leader = shard->core->more = true;
-    return CORE_LATER;
+    return core_defer(session, WAIT_RUNNING);
 }
 
 /* Reads the applied state. With @is_indexed, waits for the read index first. */
@@ -184,9 +190,9 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
                                              const struct call *call, bool is_indexed)
 {
     if (is_indexed) {
-        if (session->wait_count > 0) return CORE_LATER;
+        if (session->wait_count > 0) return core_defer(session, WAIT_PIPELINE);
         const enum readindex_state state = read_state(shard->core, shard, session);
-        if (state == READINDEX_WAITS) return CORE_LATER;
+        if (state == READINDEX_WAITS) return core_defer(session, WAIT_READ_INDEX);
         if (state == READINDEX_FAILED && session->client.is_worker &&
             leader_peer(shard->core) == NULL)
             return core_park(shard->core, session, call);
@@ -226,22 +232,33 @@ static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
     return false;
 }
 
+static enum core_result defer_write(struct shard *shard, struct session *session,
+                                    enum wait_reason reason)
+{
+    session_defer(session, reason);
+    return core_check_deadline(shard->core, session);
+}
+
 static enum core_result run_on_leader(struct shard *shard, struct session *session,
                                       const struct call *call)
 {
     const struct command *command = call->command;
-    if (call->request.size > PREPARE_ABOVE && !is_prepared(shard, session, call)) return CORE_LATER;
+    if (call->request.size > PREPARE_ABOVE && !is_prepared(shard, session, call))
+        return core_defer(session, WAIT_RUNNING);
     if ((command->flags & CMD_WRITE) != 0) {
-        if (shard_is_full(shard)) return CORE_LATER;
+        if (shard_is_full(shard)) return defer_write(shard, session, WAIT_BACKPRESSURE);
         if (shard->eviction.is_enabled &&
             eviction_delays(shard, session, command, call->count, call->request.size))
-            return CORE_LATER;
+            return defer_write(shard, session, WAIT_EVICTION);
     }
     const uint64_t end = session_end(session);
     const uint64_t batch = shard->batches.open->number;
     const uint32_t effect_count = shard->batches.open->effect_count;
-    if (!shard_evaluate(shard, session, command, call->args, call->count))
-        return done_if(session->head.blocked != NULL && relay_answer_marks(session->head.blocked));
+    if (!shard_evaluate(shard, session, command, call->args, call->count)) {
+        if (session->head.blocked != NULL && relay_answer_marks(session->head.blocked))
+            return CORE_DONE;
+        return core_check_deadline(shard->core, session);
+    }
     if (shard->core->sessions->tracking_count > 0) {
         tracking_wrote(shard->core, session, batch, effect_count);
         tracking_executed(shard->core, session, end);
@@ -264,14 +281,17 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
 /* Returns a forwarded request that this node cannot execute to its origin, along with all later requests. */
 static COLD enum core_result return_to_origin(struct session *session)
 {
-    if (session_is_forwarding(session)) return CORE_LATER;
+    if (session_is_forwarding(session)) return core_defer(session, WAIT_PIPELINE);
     routed_return(session, session->head.is_wrong_shard ? ROUTED_WRONG_SHARD : ROUTED_CANCELLED);
     return CORE_DONE;
 }
 
 static enum core_result result_of(struct session *session, enum blocking_step step)
 {
-    return step == BLOCKING_RETURNS ? return_to_origin(session) : done_if(step == BLOCKING_DONE);
+    const struct blocked *blocked = session->head.blocked;
+    if (step == BLOCKING_RETURNS) return return_to_origin(session);
+    if (blocked == NULL) return done_or(step == BLOCKING_DONE, session, WAIT_APPLY); /* A recall. */
+    return done_or(step == BLOCKING_DONE, session, blocked->is_asleep ? WAIT_BLOCKED : WAIT_LEADER);
 }
 
 /* Local execution waits for forwarded commands, which drains the pipeline. Some commands can follow them instead. */
@@ -281,10 +301,10 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
     /* Behind a command that blocks, the input is better kept here (node/server/backlog.h). */
     if (pending_at(&session->forward.queue, 0)->may_block ||
         pending_last(&session->forward.queue)->may_block)
-        return CORE_LATER;
+        return core_defer(session, WAIT_PIPELINE);
     if (!call_is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
-        return CORE_LATER;
+        return core_defer(session, WAIT_PIPELINE);
     return core_forward_or_redirect(core, session, call, false);
 }
 
@@ -311,7 +331,8 @@ static enum core_result execute(struct core *core, struct session *session, cons
     struct shard *shard = group_of(core);
     if (shard->is_sharded &&
         global_change_matches(core, session, call->command, call->args, call->count))
-        return done_if(global_change_run(core, session, call->args, call->count));
+        return done_or(global_change_run(core, session, call->args, call->count), session,
+                       WAIT_PEERS);
     const enum where where = where_of(core, shard, session, call);
     if (where <= WHERE_INDEXED && session_is_forwarding(session))
         return follow_forwarded(core, session, call);
@@ -398,7 +419,7 @@ static NOINLINE enum core_result in_transaction(struct core *core, struct sessio
 {
     const struct command *command = call->command;
     /* The watch and transaction state is known only after earlier commands are answered. */
-    if (session_is_forwarding(session)) return CORE_LATER;
+    if (session_is_forwarding(session)) return core_defer(session, WAIT_PIPELINE);
     if (command->kind == COMMAND_EXEC) return exec(core, session);
     if (command->kind == COMMAND_WATCH) {
         const char *refusal = txn_watch_refusal(core, session, call->args, call->count);
@@ -433,7 +454,7 @@ static bool is_http(struct slice name)
 static COLD enum core_result reject_unknown(struct core *core, struct session *session,
                                             const struct call *call)
 {
-    if (session_awaits_replies(session)) return CORE_LATER;
+    if (session_awaits_replies(session)) return core_defer(session, WAIT_PIPELINE);
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
@@ -452,14 +473,16 @@ static COLD enum core_result run_unlisted(struct core *core, struct session *ses
 
     const char *known = pending_placeholder_text(call->args[0]);
     if (known != NULL) return core_fail(session, known);
-    if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
+    if (barrier_is_next(session, call->args[0]))
+        return done_or(barrier_run(core, session), session, WAIT_READ_INDEX);
     if (relay_is_recall(session, call->args[0]))
         return result_of(session, relay_answer_recall(core, session));
     if (role_is_probe(session, call->args, call->count))
-        return done_if(role_answer_probe(core, &core->sessions->all, session, call->args[1]));
+        return done_or(role_answer_probe(core, &core->sessions->all, session, call->args[1]),
+                       session, WAIT_PEERS);
     if (!routed_is_message(session, call)) return reject_unknown(core, session, call);
 
-    if (session_awaits_replies(session)) return CORE_LATER;
+    if (session_awaits_replies(session)) return core_defer(session, WAIT_PIPELINE);
     routed_receive(core, session, call->args[1]);
     return CORE_DONE;
 }
@@ -485,7 +508,7 @@ static COLD enum core_result deny(struct core *core, struct session *session,
     const bool is_partly_sent = query_has_begun(session);
     if (session->client.handoff != NULL) { /* Core 0 keeps the ACL log. */
         handoff_end(core, session);
-        return CORE_LATER;
+        return core_defer(session, WAIT_ROUTING);
     }
     query_drop(session);
     if (is_partly_sent) {
@@ -495,12 +518,13 @@ static COLD enum core_result deny(struct core *core, struct session *session,
     if (session_is_proxy(session)) {
         if (!shard_ready(group_of(core))) return return_to_origin(session);
         /* A follower may apply an entry before the leader does. */
-        if (group_of(core)->batches.retired_number < group_of(core)->own_number) return CORE_LATER;
+        if (group_of(core)->batches.retired_number < group_of(core)->own_number)
+            return core_defer(session, WAIT_APPLY);
     } else if (session_awaits_replies(session) ||
                ((session->user != NULL || session->login->is_chosen || session->certified != NULL ||
                  is_behind) &&
                 !access_catch_up(core, session))) {
-        return CORE_LATER;
+        return core_defer(session, WAIT_READ_INDEX);
     }
     if (call->command->kind == COMMAND_EXEC) txn_drop(core, session);
     return fail_txn(session, access_deny(core, session, verdict,
@@ -534,7 +558,7 @@ static enum core_result run_direct(struct core *core, struct session *session,
             const bool is_forwarded = where_of(core, group_of(core), session, call) ==
                                       WHERE_FORWARDED;
             if (!cmd_tracking_note(core, session, command, call->args, call->count, is_forwarded))
-                return CORE_LATER;
+                return core_defer(session, WAIT_INVALIDATION);
         }
     }
     if (session->debugs && command->kind == COMMAND_SCRIPT)
@@ -543,7 +567,8 @@ static enum core_result run_direct(struct core *core, struct session *session,
     if ((command->flags & CMD_BLOCKS) != 0) note_worker(core, session, call);
     if (subcommand == NULL || !is_local_subcommand(core, command, subcommand))
         return execute(core, session, call);
-    return session_is_forwarding(session) ? CORE_LATER : run_local(group_of(core), session, call);
+    return session_is_forwarding(session) ? core_defer(session, WAIT_PIPELINE)
+                                          : run_local(group_of(core), session, call);
 }
 
 static enum router_result route(struct core *core, struct session *session, const struct call *call)
@@ -585,7 +610,9 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     struct head *head = &session->head;
     struct ownership_redirect redirect;
     enum routed_step step = ROUTED_RUNS;
-    if (routing != ROUTER_DIRECT) return done_if(routing == ROUTER_DONE);
+    if (routing == ROUTER_DONE) return CORE_DONE;
+    if (routing == ROUTER_LATER)
+        return head->next_wait != WAIT_NONE ? CORE_LATER : core_defer(session, WAIT_ROUTING);
     if (!is_client && command->key_first == 0) {
         routed_note_copy(core, session, command);
         bool closes = false;
@@ -616,7 +643,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     if (!head->is_wrong_shard) return result;
     query_drop(session);
     core->more = true;
-    return CORE_LATER;
+    return core_defer(session, WAIT_ROUTING);
 }
 
 static enum core_result dispatch(struct core *core, struct session *session,
@@ -633,7 +660,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     }
     if (command == NULL) return run_unlisted(core, session, call);
     if (session->exec_selects && !settle_select(group_of(core), session, command))
-        return CORE_LATER;
+        return core_defer(session, WAIT_PIPELINE);
     if (!command_arity_fits(command, call->count)) return reject_arity(core, session, command);
     if (!traits_is_internal(command)) {
         session->last_command = command->name;
@@ -660,7 +687,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     }
     if (core->pause->until_ms != 0 &&
         cmd_pause_delays(core, session, command, call->args, call->count))
-        return CORE_LATER;
+        return core_defer(session, WAIT_CLIENT_PAUSE);
     return core->shard->is_sharded ? run_sharded(core, session, call, subcommand)
                                    : run_direct(core, session, call, subcommand);
 }

@@ -1,4 +1,6 @@
 /* core_forward.c - what a follower does with a command for the leader: forwards, redirects or holds it. */
+#include <stdio.h>
+
 #include "node/commands/barrier.h"
 #include "node/commands/cmd_parts.h"
 #include "node/commands/getkeys.h"
@@ -11,15 +13,36 @@
 #include "node/session/session_route.h"
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
+#include "node/engine/jobs/uploads.h"
 
 #define FORWARD_COUNT_MAX 2048u
 #define RELAYED_WRITE_SIZE_MAX (256u * KIB)
 
 COLD enum core_result core_fail(struct session *session, const char *text)
 {
-    if (session_awaits_replies(session)) return CORE_LATER;
+    if (session_awaits_replies(session)) return core_defer(session, WAIT_PIPELINE);
     core_reply_error(session, text);
     return CORE_DONE;
+}
+
+NOINLINE enum core_result core_check_deadline(struct core *core, struct session *session)
+{
+    const struct head *head = &session->head;
+    const struct wait_rule *rule = wait_rule_of(head->next_wait);
+    char text[192];
+    if (!head->task.is_overdue || rule->deadline != WAIT_DEADLINE_QUEUE) return CORE_LATER;
+    /* A job that is only held back between two slices may have begun to commit. */
+    if (head->task.job != NULL && !wait_is_queued(job_wait(head->task.job))) return CORE_LATER;
+
+    job_drop(head->task.job);
+    if (core->shard->jobs.uploads != NULL) uploads_drop(&core->shard->jobs, session->id);
+    sessions_mark_ready(core, session); /* This takes it out of the admission queue. */
+    core->stats.queue_timeouts++;
+    (void)snprintf(text, sizeof text,
+                   "TRYAGAIN the command waited longer than queue-timeout (wait=%s): nothing was "
+                   "changed, try again later",
+                   rule->name);
+    return core_fail(session, text);
 }
 
 COLD enum core_result core_park(struct core *core, struct session *session, const struct call *call)
@@ -36,7 +59,7 @@ COLD enum core_result core_park(struct core *core, struct session *session, cons
     if (!session_is_forwarding(session) && call_is_blocking_pop(call))
         blocking_begin(core, session)->has_waited = true;
     const uint64_t waited_ms = core->now_ms - session->parked_ms;
-    if (waited_ms < core->config->park_ms) return CORE_LATER;
+    if (waited_ms < core->config->park_ms) return core_defer(session, WAIT_LEADER);
     if ((call->command->flags & CMD_TOPOLOGY) != 0 ||
         !workers_include(&core->relay->workers, session)) {
         if (call->command->routing != ROUTING_MEMBERSHIP)
@@ -44,7 +67,7 @@ COLD enum core_result core_park(struct core *core, struct session *session, cons
         return core_fail(session, cmd_member_parked_error(core, session, call->args, call->count));
     }
     if (waited_ms >= pending_timeout_ms(core, session)) pending_disconnect(core, session);
-    return CORE_LATER;
+    return core_defer(session, WAIT_LEADER);
 }
 
 /* Returns true for a worker's write whose outcome the log can establish (relay.h) without holding up a pipeline. */
@@ -71,13 +94,13 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
 static enum core_result relay(struct core *core, struct session *session, const struct call *call,
                               const struct peer *leader, bool is_ordinary)
 {
-    if (session_is_forwarding(session)) return CORE_LATER;
+    if (session_is_forwarding(session)) return core_defer(session, WAIT_PIPELINE);
     struct blocked *blocked = blocking_begin(core, session);
     blocked->is_read = !is_ordinary && (call->command->flags & CMD_WRITE) == 0;
     blocked->is_ordinary = is_ordinary;
     blocked->is_exec = call->command->kind == COMMAND_TRANSACTION;
     relay_forward(core, session, leader->identity.node_id, call->args, call->count);
-    return CORE_LATER;
+    return core_defer(session, WAIT_FORWARDED);
 }
 
 NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct session *session,
@@ -86,10 +109,11 @@ NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct ses
     const struct peer *leader = leader_peer(core);
     struct slice request = call->request;
     session->head.applied_batch = 0;
-    if (session->wait_count > 0) return CORE_LATER; /* Local commands complete first. */
+    if (session->wait_count > 0)
+        return core_defer(session, WAIT_PIPELINE); /* Local commands complete first. */
     session->parked_ms = 0;
     if (is_redirect) {
-        if (session_is_forwarding(session)) return CORE_LATER;
+        if (session_is_forwarding(session)) return core_defer(session, WAIT_PIPELINE);
         core_reply_elsewhere(core, session, call->command, call->args, call->count, leader);
         return CORE_DONE;
     }
@@ -99,14 +123,15 @@ NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct ses
         return core_fail(session, ACL_TOO_OLD_TEXT);
     }
     if (!forward_knows_database(leader, session)) return core_fail(session, DATABASES_TOO_OLD_TEXT);
-    if (session->forward.queue.count >= FORWARD_COUNT_MAX) return CORE_LATER;
+    if (session->forward.queue.count >= FORWARD_COUNT_MAX)
+        return core_defer(session, WAIT_PIPELINE);
     if (request.size > FORWARD_SIZE_MAX) {
         return core_fail(
             session,
             "TOOBIG the command is too long to forward to the leader: it was not executed");
     }
     if (pending_size(&session->forward.queue) + request.size > FORWARD_QUEUE_SIZE_MAX) {
-        return CORE_LATER;
+        return core_defer(session, WAIT_PIPELINE);
     }
     if (leader->level >= WIRE_LEVEL_TYPES) {
         if (call_is_blocking_pop(call)) return relay(core, session, call, leader, false);
@@ -136,5 +161,5 @@ NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct ses
             forward->take = txn_watched;
         if (call->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
     }
-    return is_sent ? CORE_DONE : CORE_LATER;
+    return is_sent ? CORE_DONE : core_defer(session, WAIT_PIPELINE);
 }

@@ -138,6 +138,11 @@ enum core_result {
     CORE_LATER, /* The session stays ready and retries after a state change. */
     CORE_EXEC,  /* Consume it; core.successor, or the queued transaction, is the next command. */
 };
+static inline enum core_result core_defer(struct session *session, enum wait_reason reason)
+{
+    session_defer(session, reason);
+    return CORE_LATER;
+}
 /* Executes or rejects the first command of @session, whose bytes are @request. */
 enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
                           uint32_t count, struct slice request);
@@ -148,6 +153,8 @@ void core_drop_replies(struct session *session, uint64_t end, uint32_t waits, ui
 enum core_result core_fail(struct session *session, const char *text);
 /* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
 enum core_result core_park(struct core *core, struct session *session, const struct call *call);
+/* Rejects a command that has just been deferred, if it has exceeded queue-timeout. */
+enum core_result core_check_deadline(struct core *core, struct session *session);
 /* Forwards the command to the leader, or redirects the client there. */
 enum core_result core_forward_or_redirect(struct core *core, struct session *session,
                                           const struct call *call, bool is_redirect);

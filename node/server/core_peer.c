@@ -21,6 +21,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
+#include "node/server/wait_tick.h"
 
 #define LINKS_MAX (4u * PEERS_MAX)
 #define SAY_AGAIN_MS 60000u
@@ -371,6 +372,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_PUBLISH) return pubsub_receive(core, frame);
     if (frame->type == WIRE_FORWARD_REPLY) return forward_receive(core, frame);
     if (frame->type == WIRE_FORWARD_CANCEL) return abandon_receive(core, frame);
+    if (frame->type == WIRE_FORWARD_WAIT) return wait_tick_receive(core, frame);
     if (frame->type >= WIRE_FORWARD) return proxy_receive(core, frame);
     return replica_receive(core->shard->replica, frame, core->now_ms);
 }

@@ -7,11 +7,7 @@
 /* Completed commands count besides bytes, because replies may be turned off. */
 static uint64_t progress_of(const struct session *session)
 {
-    const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
-    /* A relayed command is still in the input, and has not been counted. */
-    const uint64_t forwarded_count = session->head.blocked == NULL ? session->forward.queue.count
-                                                                   : 0;
-    return (session->active_ms << 32) + session->command_count - forwarded_count - routed_count;
+    return (session->active_ms << 32) + session_completed_count(session);
 }
 
 void departure_observe(struct session *session, struct departure_sample sample)

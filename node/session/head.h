@@ -36,9 +36,6 @@ struct head_access {
     uint8_t paid;                 /* Rate limiters in which the attempt counts as a failure. */
 };
 
-/* A restart takes at most this many dispatches, unless the command has to queue for something. */
-#define HEAD_GRACE_COUNT 5u
-
 /* What has happened since the client gave up (node/server/abandon.h). */
 enum head_orphan {
     HEAD_HAS_CLIENT,
@@ -62,11 +59,11 @@ struct head_task {
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;
-    uint8_t snapshot_count; /* Its attempts to read a snapshot (job_snapshot.h). */
-    bool needs_leader;      /* A search that this replica cannot serve. */
-    uint8_t grace_count;    /* Dispatches for which it counts as running, even without a job. */
-    uint8_t orphan;         /* enum head_orphan */
-    uint64_t kill_count;    /* jobs.kill_count when the script was found to be long. */
+    uint8_t snapshot_count;       /* Its attempts to read a snapshot (job_snapshot.h). */
+    bool needs_leader;            /* A search that this replica cannot serve. */
+    bool is_overdue;              /* It has been in queues for longer than queue-timeout. */
+    uint8_t orphan;               /* enum head_orphan */
+    uint64_t kill_count;          /* jobs.kill_count when the script was found to be long. */
     struct head_restart *restart; /* node/engine/distributed.h; may be NULL. */
 };
 
@@ -93,10 +90,10 @@ struct head {
     uint64_t applied_ms;     /* The log time at which that batch was the newest. */
     struct fetch *fetch;     /* Values that the command needs (fetch.h); NULL: none. */
     struct prepare *prepare; /* The command's values, being compressed (prepare.h); NULL: none. */
-    bool is_deferred;        /* It has been dispatched, as session.guess, and will be again. */
+    uint8_t wait;            /* Why it was deferred, as session.guess; WAIT_NONE: not dispatched. */
+    uint8_t next_wait;       /* The reason that the current dispatch has given. */
     bool is_demoted;         /* It has been moved to the back of its queue (departure.h). */
     bool has_query_output;   /* The reply of its query has begun. */
-    bool is_paused;          /* Waiting for the end of CLIENT PAUSE. */
     bool is_shown;           /* Already sent to monitors. */
     bool wants_alone;        /* The command needs an empty open batch. */
     bool is_wrong_shard;     /* This shard does not own the command's slot. Nothing was executed. */

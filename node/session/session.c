@@ -192,7 +192,8 @@ NOINLINE void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
     session->trusted_size += requests->size;
-    session->head.is_deferred = false;
+    session->head.wait = WAIT_NONE;
+    session->head.task.is_overdue = false;
     if (left.size <= OUTPUT_LIMIT_COPY_SIZE_MAX) {
         buf_append(requests, left.data, left.size);
         buf_close(&session->in);
@@ -252,6 +253,7 @@ void session_free(struct session *session)
     buf_close(&session->client.retained.request);
     CHECK(session->txn == NULL);
     CHECK(session->push == NULL);
+    mem_free(session->wait.report);
     mem_free(session->certified);
     mem_free(session->name);
     mem_free(session->trace);

@@ -19,6 +19,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
+#include "node/session/wait_state.h"
 
 struct core;
 struct session;
@@ -54,23 +55,6 @@ enum session_kind {
     SESSION_UPSTREAM, /* A channel from another core (node/replication/bus/channel.h). */
     SESSION_PROXY, /* The leader's side of a session of another node (node/replication/forwarding/proxy.h). */
     SESSION_PARTICIPANT, /* This shard's part of a transaction that another shard coordinates. */
-};
-
-/* Zero in all sessions but proxies. */
-struct session_proxy {
-    uint64_t origin_node;
-    uint64_t origin_session;
-    uint64_t origin_incarnation;
-    uint64_t origin_slow_us; /* The option slowlog-log-slower-than of that node. */
-    uint64_t origin_term;    /* FORWARD_HAS_TERM of the last request; 0: none. */
-    uint32_t origin_epoch;
-    bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
-    bool wants_index;        /* FORWARD_WANTS_INDEX (node/replication/forwarding/forward.h). */
-    uint64_t received;       /* Requests of this epoch that have arrived. */
-    uint64_t answered;       /* Replies of this epoch that were sent back. */
-    uint64_t answered_bytes; /* Their size. */
-    uint64_t credit;         /* How many of those bytes the client has read. */
-    uint64_t probe_ms; /* When the leader first examined its probe (node/replication/role.h). */
 };
 
 struct session {
@@ -152,6 +136,7 @@ struct session {
     struct session_forwarding forward;
     struct session_proxy proxy;
     struct departure departure;
+    struct wait_state wait;
 };
 
 /* Fast commands are assumed to take less than this, so only a sample of them is timed. */
@@ -183,6 +168,12 @@ static inline struct slice session_input_bytes(const struct session *session)
 static inline bool session_is_forwarding(const struct session *session)
 {
     return session->forward.queue.count > 0;
+}
+/* Gives the reason why the head command must be dispatched again. The last one of a dispatch counts. Returns false. */
+static inline bool session_defer(struct session *session, enum wait_reason reason)
+{
+    session->head.next_wait = (uint8_t)reason;
+    return false;
 }
 /* That of its next command. */
 static inline uint8_t session_database(const struct session *session)

@@ -27,6 +27,23 @@ struct session_forwarding {
     uint64_t failing_ms; /* Since when the leader rejects the first request; 0: it does not. */
 };
 
+/* Zero in all sessions but proxies. */
+struct session_proxy {
+    uint64_t origin_node;
+    uint64_t origin_session;
+    uint64_t origin_incarnation;
+    uint64_t origin_slow_us; /* The option slowlog-log-slower-than of that node. */
+    uint64_t origin_term;    /* FORWARD_HAS_TERM of the last request; 0: none. */
+    uint32_t origin_epoch;
+    bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
+    bool wants_index;        /* FORWARD_WANTS_INDEX (node/replication/forwarding/forward.h). */
+    uint64_t received;       /* Requests of this epoch that have arrived. */
+    uint64_t answered;       /* Replies of this epoch that were sent back. */
+    uint64_t answered_bytes; /* Their size. */
+    uint64_t credit;         /* How many of those bytes the client has read. */
+    uint64_t probe_ms; /* When the leader first examined its probe (node/replication/role.h). */
+};
+
 /* A worker's latest request that this node executed as the leader, kept in case the node is deposed before it replies
  * (node/replication/forwarding/relay.h). */
 struct session_retained {

@@ -4,6 +4,9 @@
 
 #include "node/session/session.h"
 
+/* Before a client authenticates: the limit of an argument, of waiting input and of unread replies. */
+#define UNAUTHENTICATED_SIZE (16u * KIB)
+
 /* What the only pending command may wait for. */
 enum route_wait { ROUTE_RUNS, ROUTE_POPS, ROUTE_LOCKS, ROUTE_REPLICATES };
 
@@ -26,6 +29,26 @@ static inline bool session_is_routing(const struct session *session)
 static inline bool session_awaits_replies(const struct session *session)
 {
     return session_is_forwarding(session) || session_is_routing(session);
+}
+
+/* The commands that have left the input, and are not pending in another core. */
+static inline uint64_t session_completed_count(const struct session *session)
+{
+    const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
+    /* A relayed command is still in the input, and has not been counted. */
+    const uint64_t forwarded_count = session->head.blocked == NULL ? session->forward.queue.count
+                                                                   : 0;
+    return session->command_count - forwarded_count - routed_count;
+}
+
+/* True if the session runs no command until its client has read some replies. */
+static inline bool session_is_output_full(const struct session *session)
+{
+    const uint64_t size = session_end(session) - session->sent;
+    /* The origin reports how much its client has read, so that a slow client is felt here too. */
+    if (session_is_proxy(session))
+        return session->proxy.answered_bytes + size >= session->proxy.credit + OUTPUT_PAUSE_SIZE;
+    return size >= (session->user != NULL ? session->unread.room : UNAUTHENTICATED_SIZE);
 }
 
 static inline enum route_wait session_route_wait(const struct session *session)

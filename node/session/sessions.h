@@ -9,6 +9,7 @@
 #include "node/session/reply_holds.h"
 #include "raft/peer.h"
 #include "storage/base/limits.h"
+#include "node/session/wait_state.h"
 
 #define SESSIONS_CROWDED_SIZE (16u * KIB)
 
@@ -38,6 +39,8 @@ struct sessions {
     struct reply_holds reply_holds;
     struct hashtable clients; /* By client ID (client_id.h). */
     uint64_t client_sequence; /* Of the newest client ID. */
+    struct wait_total waits[WAIT_REASON_COUNT];
+    uint64_t sampled_ms; /* When they were last sampled. */
 };
 
 /* The sessions of other nodes that this node serves as the leader (node/replication/forwarding/proxy.h). Arrays are per

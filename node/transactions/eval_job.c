@@ -265,7 +265,7 @@ static void run_job(struct eval *job)
     if (state->planner != NULL) planner_prepare(state->planner);
     while (!write_set_may_commit(&state->write_set) ||
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
-        job_pause(job->job, true);
+        job_pause(job->job, WAIT_ROLL_FORWARD);
     if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
     flushes_begin_grace(job, state->flushes);
     const uint32_t ordinal = job->shard->batches.open->effect_count;

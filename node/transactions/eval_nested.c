@@ -82,7 +82,7 @@ void eval_part_run(struct eval *part)
     if (!is_at_one_moment(part) || !shard_admits(part) || lock_blocks_scan(part)) return;
     task_call(part);
     /* It saw a locked key as absent, and nothing may act on its reply. */
-    if (jobs->roll_forward != NULL && jobs->is_hit) part->waits = true;
+    if (jobs->roll_forward != NULL && jobs->is_hit) eval_defer(part, WAIT_LOCK);
 }
 
 static NOINLINE void tally_part(const struct eval *eval, const struct eval *part, uint64_t begin)

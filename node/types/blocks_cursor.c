@@ -138,7 +138,7 @@ static void prefetch(const struct blocks_cursor *cursor)
         if (item.entry->value_size > BLOCK_VALUE_SIZE_MAX) break;
         may_continue = eval_any_value(eval, &item, &value) || collection_walk_may_prefetch(eval);
     }
-    eval->waits = true;
+    eval_defer(eval, WAIT_DISK_READ);
 }
 
 static void read_value(const struct blocks_cursor *cursor, struct element *element)

@@ -231,7 +231,7 @@ COLD _Noreturn void collection_await_gc(struct eval *eval)
         job_abort(eval->shard->jobs.running); /* It needs a later one. */
     /* The GC does not start until the batches in flight are applied. */
     if (!eval->is_local) eval->session->head.applied_batch = eval->shard->batches.open->number - 1;
-    eval->waits = true;
+    eval_defer(eval, WAIT_APPLY);
     task_exit(eval, eval->is_local && eval->whole == NULL ? TASK_LONG : TASK_WAITS);
 }
 

@@ -357,6 +357,14 @@ class Shown(Checks):
         self.assertRegex(self.tab.text("#indexes"), r"Building, 40 %\s+1,500\s+512 MiB\s+2\n.*Stalled.*\n.*No data from 1 shard")
         self.expect_legible(self.tab)
 
+    def test_waiting_clients(self):
+        self.overview.update(wait_count=30, waits=[
+            {"client": "10.0.0.1:1", "reason": "lock", "wait_ms": 7000, "blocked_by": MARKUP},
+            {"client": "10.0.0.2:2", "reason": "disk_read", "wait_ms": 2000, "blocked_by": None}])
+        self.tab.wait_text("#waiting-head", ": 30")
+        self.assertRegex(self.tab.text("#waits"), r"(?s)10.0.0.1:1 lock for 7.*, blocked by <img.*10.0.0.2:2 disk_read for 2")
+        self.expect_legible(self.tab)
+
     def test_no_severity_is_wrapped_or_overlaps_in_a_wide_font(self):
         self.find(("critical", "a"), ("warning", "b"))
         self.tab.wait_text("#findings", "Warning")

@@ -10,6 +10,7 @@
 #include "storage/format/compress.h"
 #include "storage/value_repair.h"
 #include "tests/node/core_fixture.h"
+#include "node/server/wait_tick.h"
 
 #define STEPS_MAX 64
 
@@ -54,6 +55,8 @@ static void take_frame(struct fixture *fixture, uint8_t type, struct slice body)
         err = plaintext_guard_receive(fixture->core, &frame);
     } else if (type == WIRE_FORWARD_CANCEL) {
         err = abandon_receive(fixture->core, &frame);
+    } else if (type == WIRE_FORWARD_WAIT) {
+        err = wait_tick_receive(fixture->core, &frame);
     } else if (is_read) {
         err = readindex_receive(fixture->core, &frame);
     } else if (type == WIRE_FORWARD_REPLY) {
@@ -162,6 +165,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         }
         case 1: take_frame(&fixture, WIRE_FORWARD, bytes); break;
         case 2:
+            take_frame(&fixture, WIRE_FORWARD_WAIT, bytes);
             take_frame(&fixture, what & 128 ? WIRE_FORWARD_CANCEL : WIRE_FORWARD_REPLY, bytes);
             break;
         case 3: take_frame(&fixture, what & 8 ? WIRE_PUBLISH : WIRE_FORWARD_CLOSE, bytes); break;

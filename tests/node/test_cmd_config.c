@@ -53,55 +53,57 @@ TEST(cmd_config, prezero_keeps_its_former_name)
     fixture_close(&fixture);
 }
 
+static const char *const live_values[][2] = {{"reads", "local"},
+                                             {"pipeline-order", "key"},
+                                             {"park", "500"},
+                                             {"drain", "0"},
+                                             {"autopilot", "off"},
+                                             {"dead-after", "9000"},
+                                             {"busy-poll", "50"},
+                                             {"handoff-after", "9"},
+                                             {"max-connections", "77"},
+                                             {"compress-above", "4kb"},
+                                             {"memory-limit", "30%"},
+                                             {"max-index-memory", "1gb"},
+                                             {"max-inflight", "128mb"},
+                                             {"output-limit", "16mb"},
+                                             {"max-output", "128mb"},
+                                             {"once-retention", "5000"},
+                                             {"script-time-limit", "2000"},
+                                             {"search-timeout", "500"},
+                                             {"script-memory-limit", "32mb"},
+                                             {"transaction-memory-limit", "1gb"},
+                                             {"flush-grace", "600000"},
+                                             {"retention", "64mb"},
+                                             {"ship-rate", "1mb"},
+                                             {"compaction-rate", "3mb"},
+                                             {"scrub-rate", "2mb"},
+                                             {"check-interval", "900"},
+                                             {"keep-damaged", "yes"},
+                                             {"allow-plain-clients", "yes"},
+                                             {"allow-plain-peers", "yes"},
+                                             {"idle-timeout", "250"},
+                                             {"queue-timeout", "2500"},
+                                             {"handshake-timeout", "300"},
+                                             {"notify-keyspace-events", "gK"},
+                                             {"slowlog-log-slower-than", "-1"},
+                                             {"slowlog-max-len", "7"},
+                                             {"tracking-table-max-keys", "9"},
+                                             {"stream-node-max-entries", "7"},
+                                             {"block-entries", "7"},
+                                             {"block-after", "7"},
+                                             {"string-chunk-size", "7"},
+                                             {"name-on-disk-above", "77"},
+                                             {"range-tombstone-above", "7"},
+                                             {"subkeys-after-changes", "7"},
+                                             {"latency-monitor-threshold", "5"},
+                                             {"stall-threshold", "6"},
+                                             {"metrics-old-names", "no"},
+                                             {"log-level", "warn"}};
+
 TEST(cmd_config, every_live_option_is_set_and_shown)
 {
-    static const char *const values[][2] = {{"reads", "local"},
-                                            {"pipeline-order", "key"},
-                                            {"park", "500"},
-                                            {"drain", "0"},
-                                            {"autopilot", "off"},
-                                            {"dead-after", "9000"},
-                                            {"busy-poll", "50"},
-                                            {"handoff-after", "9"},
-                                            {"max-connections", "77"},
-                                            {"compress-above", "4kb"},
-                                            {"memory-limit", "30%"},
-                                            {"max-index-memory", "1gb"},
-                                            {"max-inflight", "128mb"},
-                                            {"output-limit", "16mb"},
-                                            {"max-output", "128mb"},
-                                            {"once-retention", "5000"},
-                                            {"script-time-limit", "2000"},
-                                            {"search-timeout", "500"},
-                                            {"script-memory-limit", "32mb"},
-                                            {"transaction-memory-limit", "1gb"},
-                                            {"flush-grace", "600000"},
-                                            {"retention", "64mb"},
-                                            {"ship-rate", "1mb"},
-                                            {"compaction-rate", "3mb"},
-                                            {"scrub-rate", "2mb"},
-                                            {"check-interval", "900"},
-                                            {"keep-damaged", "yes"},
-                                            {"allow-plain-clients", "yes"},
-                                            {"allow-plain-peers", "yes"},
-                                            {"idle-timeout", "250"},
-                                            {"handshake-timeout", "300"},
-                                            {"notify-keyspace-events", "gK"},
-                                            {"slowlog-log-slower-than", "-1"},
-                                            {"slowlog-max-len", "7"},
-                                            {"tracking-table-max-keys", "9"},
-                                            {"stream-node-max-entries", "7"},
-                                            {"block-entries", "7"},
-                                            {"block-after", "7"},
-                                            {"string-chunk-size", "7"},
-                                            {"name-on-disk-above", "77"},
-                                            {"range-tombstone-above", "7"},
-                                            {"subkeys-after-changes", "7"},
-                                            {"latency-monitor-threshold", "5"},
-                                            {"stall-threshold", "6"},
-                                            {"metrics-old-names", "no"},
-                                            {"log-level", "warn"}};
-    const uint32_t count = sizeof values / sizeof values[0];
+    const uint32_t count = sizeof live_values / sizeof live_values[0];
     struct fixture fixture;
     uint32_t live = 0;
     fixture_open(&fixture);
@@ -109,10 +111,10 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
     EXPECT_EQ(live, count);
     for (uint32_t i = 0; i < count; i++) {
         char line[128];
-        EXPECT_TRUE(strcmp(value_of(&fixture, values[i][0]), values[i][1]) != 0);
-        (void)snprintf(line, sizeof line, "CONFIG SET %s %s", values[i][0], values[i][1]);
+        EXPECT_TRUE(strcmp(value_of(&fixture, live_values[i][0]), live_values[i][1]) != 0);
+        (void)snprintf(line, sizeof line, "CONFIG SET %s %s", live_values[i][0], live_values[i][1]);
         SAYS(line, "+OK\r\n");
-        EXPECT_TEXT(value_of(&fixture, values[i][0]), values[i][1]);
+        EXPECT_TEXT(value_of(&fixture, live_values[i][0]), live_values[i][1]);
     }
     /* Those of which others keep a copy. */
     const struct store_config *store = &fixture.core->shard->store->config;

@@ -7,7 +7,7 @@
 static bool waits(struct fixture *fixture, const char *line)
 {
     (void)fixture_say_as(fixture, 7, line);
-    const bool is_paused = fixture->clients[7].session->head.is_paused;
+    const bool is_paused = fixture->clients[7].session->head.wait == WAIT_CLIENT_PAUSE;
     core_client_closed(fixture->core, fixture->clients[7].session);
     fixture->clients[7].session = NULL;
     return is_paused;

@@ -271,7 +271,7 @@ TEST(vitals, the_command_speaks_both_protocols)
     uint64_t size = 0;
     EXPECT_EQ(resp_skip(slice_text(reply), &size), RESP_OK);
     EXPECT_EQ(size, strlen(reply));
-    EXPECT_HAS(reply, "*48\r\n$4\r\nnode\r\n$1\r\nb\r\n");
+    EXPECT_HAS(reply, "*52\r\n$4\r\nnode\r\n$1\r\nb\r\n");
     EXPECT_HAS(reply, "voter\r\n:1\r\n");
     EXPECT_HAS(reply, "memory_bytes\r\n$-1\r\n");
     EXPECT_TEXT(trio_ask(&trio, 1, "KV.OVERVIEW HISTORY 1\r\n", 5), "-ERR syntax error\r\n");

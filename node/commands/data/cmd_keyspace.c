@@ -63,7 +63,7 @@ static bool scan_owned(struct owned *owned)
     slots->cursor = keydir_scan(eval_keys(eval), slots->cursor, OWNED_STEP, visit_owned, owned);
     work_charge(&eval->shard->work, OWNED_STEP / WORK_KEYS_PER_COMMAND);
     owned->count += slots->count;
-    eval->waits = slots->cursor != 0 && owned->random.size == 0;
+    if (slots->cursor != 0 && owned->random.size == 0) eval_defer(eval, WAIT_RUNNING);
     /* A command that has finished may still be rolled back, and then starts again. */
     slots->count = eval->waits ? owned->count : 0;
     if (eval->waits) {
@@ -102,7 +102,7 @@ static bool wait_for_sweep(struct eval *eval)
     const struct batches *batches = &eval->shard->batches;
     eval->session->head.applied_batch = batches->open->number -
                                         (batches_open_empty(batches) ? 1 : 0);
-    eval->waits = true;
+    eval_defer(eval, WAIT_APPLY);
     return true;
 }
 

@@ -86,7 +86,7 @@ static void wait_or_give_up(struct eval *eval, int64_t wait_ms)
     if (is_over) {
         resp_put_null(eval->out, eval->protocol);
     } else if (kvlock_wait(eval, eval->args[1], core->now_ms + (uint64_t)wait_ms)) {
-        eval->waits = true;
+        eval_defer(eval, WAIT_KV_LOCK);
     } else {
         eval_error(eval, "TRYAGAIN too many clients wait for locks");
     }

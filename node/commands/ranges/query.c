@@ -96,7 +96,8 @@ static enum query_result use_token(struct query *query, struct eval *eval)
 {
     if (!token_part_load_rules(query->part, eval)) return query_compacted(query, eval);
     if (query->kind == QUERY_POINT && !token_part_has_key(query->part, buf_slice(&query->from))) {
-        eval->session->head.is_wrong_shard = eval->waits = true;
+        eval->session->head.is_wrong_shard = true;
+        eval_defer(eval, WAIT_ROUTING);
         eval->session->head.shard_hint = SHARD_NONE;
         return QUERY_MORE;
     }
@@ -154,7 +155,8 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
         return eval->waits ? wait_for_intents(query, eval) : QUERY_DONE;
     if (query->has_awaited_intents) {
         /* Keys may have expired meanwhile. Only a new read index covers the intents that renew them. */
-        eval->core->more = eval->waits = true;
+        eval->core->more = true;
+        eval_defer(eval, WAIT_RUNNING);
         return QUERY_MORE;
     }
     query->database = eval->database;
@@ -779,7 +781,7 @@ void query_take_over(struct eval *eval)
 {
     eval->session->head.query = query_begin(eval);
     CHECK(eval->session->head.query != NULL);
-    eval->waits = true;
+    eval_defer(eval, WAIT_RUNNING);
     eval->core->more = true;
 }
 
@@ -794,16 +796,17 @@ void query_drop(struct session *session)
     session->head.query = NULL;
 }
 
-static bool is_waiting(const struct query *query, const struct session *session)
+static enum wait_reason wait_of(const struct query *query, const struct session *session)
 {
-    if (query->stage == QUERY_WAIT || query->stage == QUERY_LOCKED || query->stage == QUERY_OPEN)
-        return true;
+    if (query->stage == QUERY_WAIT) return WAIT_READ_INDEX;
+    if (query->stage == QUERY_LOCKED) return WAIT_ROLL_FORWARD;
+    if (query->stage == QUERY_OPEN || query->is_blocked) return WAIT_DISK_READ;
     for (uint32_t i = 0; i < QUERY_PASTS; i++) {
-        if (query->pasts[i] != NULL && store_past_waits(query->pasts[i])) return true;
+        if (query->pasts[i] != NULL && store_past_waits(query->pasts[i])) return WAIT_DISK_READ;
     }
-    if (store_records_waits(&query->records) || fetch_waits(session->head.fetch)) return true;
-    if (query->is_blocked) return true;
-    return query_is_client_full(session);
+    if (store_records_waits(&query->records) || fetch_waits(session->head.fetch))
+        return WAIT_DISK_READ;
+    return query_is_client_full(session) ? WAIT_CLIENT_OUTPUT : WAIT_RUNNING;
 }
 
 static enum query_result run_slice(struct query *query, struct eval *eval, int64_t *budget)
@@ -859,7 +862,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     struct core *core = shard->core;
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
-    if (session_is_forwarding(session)) return false; /* Forwarded commands complete first. */
+    if (session_is_forwarding(session)) return session_defer(session, WAIT_PIPELINE);
     const uint64_t first = session_end(session);
     if (session->head.query == NULL) {
         session->head.has_query_output = false;
@@ -888,7 +891,9 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     }
     if (result != QUERY_DONE) {
         session->head.has_query_output |= session_end(session) != first;
-        if (!is_waiting(query, session)) core->more = true;
+        const enum wait_reason reason = wait_of(query, session);
+        if (reason == WAIT_RUNNING) core->more = true;
+        if (session->head.next_wait == WAIT_NONE) session_defer(session, reason);
         if (eval.waits) query_drop(session); /* Another shard has the keys. */
         return false;
     }

@@ -102,11 +102,6 @@ NOINLINE bool prepare_values(struct prepare **of, const struct prepare_rules *ru
     return true;
 }
 
-bool prepare_is_running(const struct prepare *prepare)
-{
-    return prepare != NULL && prepare->is_running;
-}
-
 /* What of it is stored. */
 static struct slice stored_of(const struct prepared *value, struct slice raw)
 {

@@ -35,8 +35,6 @@ struct prepare_value {
  * @budget: bytes that may still be packed in this turn. True: all is done. */
 bool prepare_values(struct prepare **prepare, const struct prepare_rules *rules,
                     const struct slice *args, uint32_t count, uint64_t *budget);
-/* True if the work has begun and is not done. NULL is allowed. */
-bool prepare_is_running(const struct prepare *prepare);
 /* True when @value, which is one of the @args, was prepared. */
 bool prepare_find(const struct prepare *prepare, const struct slice *args, struct slice value,
                   struct prepare_value *found);

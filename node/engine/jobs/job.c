@@ -99,6 +99,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
                                  .uses_delta = eval->session->head.task.is_large},
                         .fiber = fiber_reuse(fiber, job_main, job),
                         .function = function,
+                        .wait = WAIT_RUNNING,
                         .created_ms = eval->core->now_ms,
                         .begun_ms = eval->core->now_ms,
                         .ran_ms = eval->core->now_ms};
@@ -174,7 +175,6 @@ void job_drop(struct job *job)
     if (job->at < jobs->scanned_count) swap_places(jobs, job, --jobs->scanned_count);
     swap_places(jobs, job, --jobs->count);
     head->job = NULL;
-    head->grace_count = job->task.end == TASK_LOCKED ? 0 : HEAD_GRACE_COUNT;
     if (job->task.end == TASK_LOCKED || job->abort == TASK_LOCKED) job_note_lost_conflict(job);
     job_unpark(job);
     if (jobs->count == 0) unpark_all(shard->core, &jobs->unadmitted);
@@ -305,10 +305,14 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct head_task *head = &eval->session->head.task;
     const struct head_task before = *head;
-    eval->waits = true;
+    eval_defer(eval, WAIT_ADMISSION);
     if (head->job == NULL && may_begin(eval)) head->job = job_create(eval, function);
-    if (head->job == NULL || !copy_arguments(head->job, eval)) return;
+    if (head->job == NULL) return;
+
+    eval_defer(eval, WAIT_RUNNING); /* Also between two attempts. */
+    if (!copy_arguments(head->job, eval)) return;
     if (!run_slice(head->job)) {
+        eval_defer(eval, head->job->wait);
         if (head->job->is_asleep || head->job->is_queued)
             sessions_park(&eval->shard->jobs.parked, eval->session);
         return;
@@ -324,6 +328,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
         /* An inline attempt finds out more cheaply whether a job is still needed. */
         head->is_long = false;
     if (end == TASK_LARGE) head->is_large = true;
+    if (end == TASK_LOCKED) eval_defer(eval, WAIT_LOCK);
     /* The job releases its own locks while it waits, so there is no deadlock. */
     if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
     if (end == TASK_LOCKED && !is_ordinary) head->restart->retry_ms = eval->core->now_ms + 1;
@@ -367,23 +372,26 @@ void job_stop_timer(struct job *job)
     job->is_timer_stopped = true;
 }
 
-void job_pause(struct job *job, bool is_idle)
+void job_pause(struct job *job, enum wait_reason reason)
 {
     CHECK(!job->eval.wrote);
-    if (!is_idle) job->eval.core->more = true;
+    if (reason == WAIT_RUNNING) job->eval.core->more = true;
+    job_set_wait(job, reason);
     fiber_pause(job->fiber);
 }
 
-void job_sleep(struct job *job)
+void job_sleep(struct job *job, enum wait_reason reason)
 {
     job->is_asleep = true;
-    job_pause(job, true);
+    job_pause(job, reason);
 }
 
 void job_wake(struct job *job)
 {
-    if (job->is_asleep) job_unpark(job);
+    if (!job->is_asleep) return;
+    job_unpark(job);
     job->is_asleep = false;
+    job_set_wait(job, WAIT_RUNNING);
 }
 
 bool job_is_asleep(const struct job *job)
@@ -391,15 +399,17 @@ bool job_is_asleep(const struct job *job)
     return job->is_asleep;
 }
 
-bool job_is_waiting(const struct job *job)
+enum wait_reason job_wait(const struct job *job)
 {
-    if (job->is_queued || job->poll_ms != 0 || job->wanted_all != job->held_all) return true;
-    return job->is_asleep && job->has_remote_wait;
+    return job->wait;
 }
 
-void job_set_remote_wait(struct job *job, bool is_waiting)
+void job_set_wait(struct job *job, enum wait_reason reason)
 {
-    job->has_remote_wait = is_waiting;
+    /* A write set only knows that its read was stale, and not that the lock manager has queued the job. */
+    const bool awaits_lock = job->is_queued || job->poll_ms != 0 ||
+                             job->wanted_all != job->held_all;
+    job->wait = awaits_lock ? WAIT_LOCK : reason;
 }
 
 void job_note_lost_conflict(struct job *job)
@@ -412,7 +422,7 @@ void job_await_applied(struct job *job)
 {
     const struct shard *shard = job->eval.shard;
     const uint64_t newest = view_newest_batch(shard);
-    while (shard->batches.retired_number < newest) job_pause(job, true);
+    while (shard->batches.retired_number < newest) job_pause(job, WAIT_APPLY);
 }
 
 void job_set_cleanup(struct job *job, void (*close)(void *context), void *context)

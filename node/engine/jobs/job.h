@@ -29,6 +29,7 @@
 #include "storage/base/list.h"
 #include "storage/format/element.h"
 #include "storage/format/moment.h"
+#include "node/session/wait_reason.h"
 
 #define JOBS_MAX 8u /* Not counting the next two kinds. */
 #define JOBS_SNAPSHOT_MAX 32u
@@ -98,15 +99,15 @@ uint64_t job_age_ms(const struct job *job);
 /* The running time stops growing: the job has done its work, and only commits from here on. */
 void job_stop_timer(struct job *job);
 
-/* Call from within the job. @is_idle: the job waits for a value, and need not be scheduled until it arrives. */
-void job_pause(struct job *job, bool is_idle);
+/* Call from within the job. Only WAIT_RUNNING schedules another iteration. */
+void job_pause(struct job *job, enum wait_reason reason);
 /* Pauses until job_wake(), which does not schedule an iteration. */
-void job_sleep(struct job *job);
+void job_sleep(struct job *job, enum wait_reason reason);
 void job_wake(struct job *job);
 bool job_is_asleep(const struct job *job);
-/* True if @job waits for a lock, or sleeps while a participant waits for a lock or for admission. */
-bool job_is_waiting(const struct job *job);
-void job_set_remote_wait(struct job *job, bool is_waiting);
+/* Why @job has paused. A message may change that while it sleeps. */
+enum wait_reason job_wait(const struct job *job);
+void job_set_wait(struct job *job, enum wait_reason reason);
 /* Call when @job must restart because of another job's locks. */
 void job_note_lost_conflict(struct job *job);
 /* Makes the session of @job ready, if job_run() has parked it. */

@@ -56,7 +56,7 @@ struct job {
 
     uint32_t at; /* Its index in jobs.list. */
     bool is_asleep, is_complete;
-    bool has_remote_wait; /* See job_is_waiting(). */
+    enum wait_reason wait; /* Why it has paused. */
     /* The remaining fields are for distributed jobs. */
     uint64_t priority; /* 0: an ordinary job. */
     bool is_shared;    /* It only reads. */

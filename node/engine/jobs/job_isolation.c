@@ -215,7 +215,7 @@ void job_prepare(struct job *job)
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         while (has_bit(head->held_databases, i) && !job_lock_database(job, i)) {
             job_exit_if_aborted(job);
-            job_pause(job, true);
+            job_pause(job, WAIT_LOCK);
         }
     }
     if (job->held_all != 0) job_await_applied(job);
@@ -395,7 +395,7 @@ void job_declare(struct job *job, uint32_t database, struct slice key)
     const enum lock_mode mode = lock_queue_read_mode(job, key);
     while (is_distributed && !lock_queue_request(job, database, key, mode)) {
         job_exit_if_aborted(job);
-        job_pause(job, true);
+        job_pause(job, WAIT_LOCK);
     }
     if (!job_lock_key_as(job, database, key, mode)) return;
     const struct item item = view_find(job->eval.shard, space_of_keys(database), key, false);

@@ -148,7 +148,7 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
     struct head_task *head = &eval->session->head.task;
     if (eval->shard->gc.stalls_writes &&
         (eval->command->flags & (CMD_WRITE | CMD_FREES)) == CMD_WRITE) {
-        eval->waits = true;
+        eval_defer(eval, WAIT_WRITE_STALL);
         return;
     }
     if (head->is_long && (!eval->is_local || traits_is_search(eval->command)) &&
@@ -165,9 +165,8 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
     const enum task_end end = run_inline(eval, function);
     if (end != TASK_LONG && end != TASK_LARGE) return;
     head->is_long = true;
-    head->grace_count = HEAD_GRACE_COUNT;
     head->is_large = end == TASK_LARGE;
-    eval->waits = true;
+    eval_defer(eval, WAIT_RUNNING);
     eval->core->more = true;
 }
 
@@ -207,7 +206,7 @@ static NOINLINE void end_slice(struct eval *eval)
     const struct task *task = eval->task;
     check_limits(eval);
     if (eval->write_set != NULL) {
-        write_set_pause(eval, false);
+        write_set_pause(eval, WAIT_RUNNING);
         return;
     }
     if (eval->whole != NULL) {
@@ -220,7 +219,7 @@ static NOINLINE void end_slice(struct eval *eval)
         return;
     }
     if (eval->job == NULL) task_exit(eval, TASK_LONG);
-    job_pause(eval->job, false);
+    job_pause(eval->job, WAIT_RUNNING);
 }
 
 void task_work(struct eval *eval, uint64_t units)
@@ -248,7 +247,7 @@ NOINLINE void task_await(struct eval *eval)
         /* Restarting for every uncached value would make a script's long read quadratic. */
         eval->waits = false;
         check_limits(eval);
-        write_set_pause(eval, true);
+        write_set_pause(eval, WAIT_DISK_READ);
         return;
     }
     if (!eval->waits || eval->whole != NULL) task_abort(eval);
@@ -260,7 +259,7 @@ NOINLINE void task_await(struct eval *eval)
     if (eval->wrote) task_exit(eval, eval->task->uses_delta ? TASK_WAITS : TASK_LARGE);
     eval->waits = false;
     check_limits(eval);
-    job_pause(eval->job, true);
+    job_pause(eval->job, WAIT_DISK_READ);
 }
 
 static NOINLINE void end_fetch(struct eval *eval)

@@ -153,7 +153,7 @@ static void await_retry(struct write_set *write_set)
     job_exit_if_aborted(job->job);
     if (write_set->needs_ids) await_next_entry(write_set);
     do {
-        job_pause(job->job, true);
+        job_pause(job->job, fetch_waits(job->session->head.fetch) ? WAIT_DISK_READ : WAIT_APPLY);
     } while (job->shard->batches.retired_number < write_set->due_batch ||
              fetch_waits(job->session->head.fetch));
 }
@@ -196,7 +196,7 @@ void write_set_work(struct eval *eval, uint64_t units)
     if (!work_is_exceeded(budget)) return;
     write_set_leave(write_set);
     job_exit_if_aborted(write_set->job->job);
-    job_pause(write_set->job->job, false);
+    job_pause(write_set->job->job, WAIT_RUNNING);
     write_set_enter(write_set);
     write_set_set_time(write_set, eval);
 }
@@ -215,20 +215,20 @@ static void limit_batched_read(struct eval *part)
     task_exit(part, TASK_WAITS);
 }
 
-void write_set_pause(struct eval *part, bool is_idle)
+void write_set_pause(struct eval *part, enum wait_reason reason)
 {
     struct write_set *write_set = part->write_set;
     /* The data that the part read may change. */
     if (!is_valid(write_set)) task_exit(part, TASK_WAITS);
     write_set->part = part->task;
     swap_batches(write_set);
-    job_pause(write_set->job->job, is_idle);
+    job_pause(write_set->job->job, reason);
     swap_batches(write_set);
     write_set->part = NULL;
     part->shard->work.value_left = shard_value_size_max(part->shard);
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
-    if (!is_idle) limit_batched_read(part);
+    if (reason == WAIT_RUNNING) limit_batched_read(part);
 }
 
 /* Returns a copy of the job's eval for reading shared state. Its job is NULL so that no read ends the task: the part

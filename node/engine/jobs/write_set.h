@@ -133,8 +133,8 @@ void write_set_lock_key(struct eval *part, struct slice key);
 void write_set_lock_database(const struct eval *part);
 /* As eval_note_expired(). */
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info);
-/* Call when the part's task has used up its slice, or waits for a value (@is_idle). Ends a stale part's task. */
-void write_set_pause(struct eval *part, bool is_idle);
+/* Call when the part's task has used up its slice, or must wait. Ends a stale part's task. */
+void write_set_pause(struct eval *part, enum wait_reason reason);
 /* The write set is about to have @effect_count effects of @size bytes. False: it may not; see write_set.error. */
 bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t size);
 /* The number for the id of a new collection. */

@@ -17,11 +17,10 @@ void write_set_promote(struct eval *eval)
     head->is_oversized |= head->is_unsliced;
     head->is_unsliced = false;
     head->is_long = true;
-    head->grace_count = HEAD_GRACE_COUNT;
     head->needs_leader |= eval->is_local;
     head->kill_count = eval->shard->jobs.kill_count;
     eval->overflows = false;
-    eval->waits = true;
+    eval_defer(eval, WAIT_RUNNING);
     eval->core->more = true;
 }
 
@@ -43,11 +42,8 @@ static bool may_begin(struct eval *eval)
 
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))
 {
-    if (eval->session->head.task.job == NULL && !may_begin(eval)) {
-        eval->waits = true;
-    } else {
-        job_run(eval, function);
-    }
+    eval_defer(eval, WAIT_ADMISSION);
+    if (eval->session->head.task.job != NULL || may_begin(eval)) job_run(eval, function);
 }
 
 static void run_as_part(struct eval *whole)
@@ -118,7 +114,7 @@ static void run_keys_job(struct eval *job)
     job_set_cleanup(job->job, close_job, write_set);
     const bool is_task = job->session->head.task.needs_write_set;
     if (!write_set_execute(write_set, is_task ? run_as_part : job->command->function)) return;
-    while (!write_set_may_commit(write_set)) job_pause(job->job, true);
+    while (!write_set_may_commit(write_set)) job_pause(job->job, WAIT_ROLL_FORWARD);
     write_set_commit(write_set);
 }
 

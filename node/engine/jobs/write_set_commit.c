@@ -85,7 +85,7 @@ static void renew_promise(struct write_set *write_set)
 static void await_batch(struct eval *job, uint64_t units)
 {
     task_work(job, units);
-    while (shard_is_full(job->shard)) job_pause(job->job, true);
+    while (shard_is_full(job->shard)) job_pause(job->job, WAIT_APPLY);
     if (replica_nospace(job->shard->replica)) task_fail(job, NOSPACE_TEXT);
 }
 
@@ -342,7 +342,7 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
     }
     intent.wide_databases = (uint16_t)(whole_databases | intent.prewrite.databases);
     if (intent.wide_databases == 0 && locks->size == 0) return;
-    while (shard_is_full(job->shard)) job_pause(job->job, true);
+    while (shard_is_full(job->shard)) job_pause(job->job, WAIT_APPLY);
     if (!shard_may_delete(job->shard) ||
         !store_fits(job->shard->store, 2 * (intent.effects.size + locks->size)))
         task_fail(job, NOSPACE_TEXT);

@@ -208,7 +208,7 @@ static bool waits_for_roll_forward(struct eval *eval, enum lock_access access, u
     if (eval->shard->jobs.roll_forward == NULL || !roll_forward_excludes(eval->shard, &request))
         return false;
     lock_wait(eval, LOCK_BY_ROLL_FORWARD);
-    eval->waits = true;
+    eval_defer(eval, WAIT_LOCK);
     return true;
 }
 

@@ -311,7 +311,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     struct jobs *jobs = &eval->shard->jobs;
     struct head_task *head = &eval->session->head.task;
     const struct eval_mark mark = eval_here(eval);
-    eval->waits = jobs->dropped_count < head->dropped_count;
+    if (jobs->dropped_count < head->dropped_count) eval_defer(eval, WAIT_LOCK);
     const char *error = eval->waits || jobs->ended_count < head->ended_count
                             ? roll_forward_error(eval->shard)
                             : NULL;
@@ -332,7 +332,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     head->dropped_count = jobs->dropped_count + 1;
     work_charge(&eval->shard->work, eval->count / WORK_ARGS_PER_COMMAND);
     eval_rollback(eval, &mark);
-    eval->waits = true;
+    eval_defer(eval, WAIT_LOCK);
     if (jobs->distributed_count > 0) ownership_note_locked(eval, false);
 }
 
@@ -489,19 +489,21 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
                     const struct slice *args, uint32_t count)
 {
     struct batches *batches = &shard->batches;
-    if (shard->expiry.downtime != NULL) return false;
+    if (shard->expiry.downtime != NULL) return session_defer(session, WAIT_CLOCK);
     if ((command->flags & CMD_APPLIED) != 0) choose_applied_batch(shard, &session->head);
     /* It writes what the next one of its kind has to see, though both came together. */
     const bool is_own = (command->flags & CMD_APPLIED) != 0 && (command->flags & CMD_WRITE) != 0;
     if (is_own && session->head.applied_batch < shard->own_number) {
         session->head.applied_batch = shard->own_number;
     }
-    if (batches->retired_number < session->head.applied_batch) return false;
-    if (shard->acl_number != 0 && waits_for_acl(shard, command)) return false;
+    if (batches->retired_number < session->head.applied_batch)
+        return session_defer(session, WAIT_APPLY);
+    if (shard->acl_number != 0 && waits_for_acl(shard, command))
+        return session_defer(session, WAIT_APPLY);
     session->head.applied_batch = 0;
     /* A large value that is laid out becomes an entry of its own, without a copy. */
     const bool is_large = session->head.wants_alone || prepare_is_built(session->head.prepare);
-    if (is_large && !make_alone(shard, count)) return false;
+    if (is_large && !make_alone(shard, count)) return session_defer(session, WAIT_APPLY);
     struct eval eval = eval_begin(shard, session, command, args, count);
     if ((command->flags & CMD_APPLIED) != 0) read_applied(&eval);
     if (shard->swap_number > batches->retired_number) databases_select(&eval, eval.selected);
@@ -551,7 +553,7 @@ NOINLINE bool shard_evaluate_local(struct shard *shard, struct session *session,
     if (eval.failure != EVAL_NO_FAILURE && traits_is_search(command) && !shard_ready(shard)) {
         session->out.size = begin;
         session->head.task.needs_leader = shard->core->more = true;
-        return false;
+        return session_defer(session, WAIT_RUNNING);
     }
     shard->read_count++;
     session_add_wait(session, (struct session_wait){0});

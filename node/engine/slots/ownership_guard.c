@@ -283,7 +283,7 @@ FLATTEN bool ownership_begin(struct eval *eval)
 NOINLINE bool ownership_admits(struct eval *part)
 {
     if (part->session->head.slots.verdict == VERDICT_NONE && access_declared(part)) return true;
-    part->waits = true;
+    eval_defer(part, WAIT_MIGRATION);
     return false;
 }
 
@@ -323,7 +323,7 @@ NOINLINE bool ownership_admits_key(struct eval *eval, struct slice key)
                           : access_key(eval, key, false))
         return true;
     if (eval->task == NULL) return false;
-    eval->waits = true;
+    eval_defer(eval, WAIT_MIGRATION);
     task_exit(eval, TASK_WAITS);
 }
 
@@ -331,8 +331,9 @@ bool ownership_admits_swap(struct eval *eval, uint32_t first, uint32_t second)
 {
     const struct ownership_state *states = eval->shard->ownership->states;
     /* A record in flight may split one of the databases. */
-    eval->waits = !access_database(eval, &states[first]) ||
-                  !access_database(eval, &states[second]) || !ownership_is_applied(eval->shard);
+    if (!access_database(eval, &states[first]) || !access_database(eval, &states[second]) ||
+        !ownership_is_applied(eval->shard))
+        eval_defer(eval, WAIT_MIGRATION);
     return !eval->waits;
 }
 
@@ -342,10 +343,12 @@ bool ownership_admits_flush(struct eval *eval, uint32_t *databases)
     for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++) {
         const struct ownership_state *state = ownership_of_stored(shard, stored);
         if ((*databases >> stored & 1) == 0) continue;
-        eval->waits |= ownership_is_paused_in(shard->ownership, state->database);
+        if (ownership_is_paused_in(shard->ownership, state->database))
+            eval_defer(eval, WAIT_MIGRATION);
         if (state->slot_count == 0) *databases &= ~(1u << stored);
     }
-    eval->waits |= !ownership_is_applied(shard) || migration_record_blocks_flush(shard, *databases);
+    if (!ownership_is_applied(shard) || migration_record_blocks_flush(shard, *databases))
+        eval_defer(eval, WAIT_MIGRATION);
     return !eval->waits;
 }
 
@@ -400,7 +403,7 @@ static COLD void deliver_verdict(struct eval *eval)
     struct head *head = &eval->session->head;
     struct head_slots *slots = &head->slots;
     if (slots->verdict == VERDICT_REDIRECT && awaits_arrival(eval)) slots->verdict = VERDICT_WAIT;
-    eval->waits = true;
+    eval_defer(eval, slots->verdict == VERDICT_WAIT ? WAIT_MIGRATION : WAIT_ROUTING);
     if (slots->verdict == VERDICT_DISTRIBUTED) distributed_promote(eval);
     if (slots->verdict == VERDICT_LOCKED || slots->verdict == VERDICT_IN_DOUBT)
         distributed_wait(eval, slots->verdict == VERDICT_IN_DOUBT);
@@ -440,7 +443,7 @@ void ownership_note_locked(const struct eval *eval, bool is_in_doubt)
 
 void ownership_distribute(struct eval *eval)
 {
-    eval->waits = !refuse_partial(eval, eval->selected);
+    if (!refuse_partial(eval, eval->selected)) eval_defer(eval, WAIT_RUNNING);
 }
 
 bool ownership_await_intents(struct eval *eval, const struct slice *range)

@@ -10,6 +10,7 @@ import { showShards } from "./shards.js";
 import { showUndo } from "./undo.js";
 import { clock, count, duration, isKnown, micros, moment, zone } from "./units.js";
 import { verdictOf, verdictOfFailure } from "./verdict.js";
+import { showWaits } from "./waits.js";
 import { clearWorkload, showWorkload, showWorkloadFailure } from "./workload.js";
 
 const POLL_INTERVAL_MS = 1000;
@@ -71,6 +72,7 @@ function showOverview() {
   showShards(overview);
   showDatabases(overview);
   showIndexes(overview);
+  showWaits(overview);
   showUndo(overview);
   byId("no-events").hidden = events.length > 0;
   setList(byId("events"), events, (event) => `${event.time_ms} ${event.member} ${event.text}`, () => copyOf("event"), showEvent);

@@ -50,6 +50,7 @@ static void destroy(struct channel *channel)
     detach(channel);
     list_remove(&channel->pending);
     buf_close(&channel->login);
+    buf_close(&channel->wait);
     buf_close(&channel->in);
     mem_free(channel);
 }
@@ -218,6 +219,14 @@ void channel_cancel(struct channel *channel, uint8_t kind)
     mark_dirty(channel);
 }
 
+void channel_report_wait(struct channel *channel, struct slice report)
+{
+    if (channel->mux == NULL || !channel->mux->reads_waits) return;
+    channel->wait.size = 0;
+    buf_append(&channel->wait, report.data, report.size);
+    mark_dirty(channel);
+}
+
 struct slice channel_input(const struct channel *channel)
 {
     if (channel->in.size == 0) return slice_of("", 0);
@@ -304,6 +313,10 @@ void channel_encode(struct channel *channel, struct buf *out)
         put_record(channel, CHANNEL_RECORD_CREDIT, slice_of(credit, sizeof credit), out);
         channel->consumed_size = 0;
     }
+    if (channel->wait.size > 0) {
+        put_record(channel, CHANNEL_RECORD_WAIT, buf_slice(&channel->wait), out);
+        buf_close(&channel->wait);
+    }
     encode_data(channel, out);
     if (channel_backlog(channel) > 0) return;
     if (channel->last_record != 0) {
@@ -382,6 +395,8 @@ bool channel_decode(struct core *core, struct channel_mux *mux, struct reader *r
             return false;
         channel->cancel = payload.data[0];
         break;
+    case CHANNEL_RECORD_WAIT:
+        return !channel->is_accepted && wait_state_receive(channel->session, payload, core->now_ms);
     case CHANNEL_RECORD_CREDIT:
         if (payload.size != 4) return false;
         channel->credit += get_u32(payload.data);

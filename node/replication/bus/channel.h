@@ -76,6 +76,8 @@ uint64_t channel_peer_node(const struct channel *channel);
 void channel_refuse(struct channel *channel); /* Frees it. */
 /* Writes as much of @bytes as keeps the backlog small, and returns that size. channel_close() sends the backlog. */
 uint64_t channel_offer(struct channel *channel, struct slice bytes);
+/* Sends what the session waits for (node/session/wait_state.h), ahead of the backlog. */
+void channel_report_wait(struct channel *channel, struct slice report);
 /* Makes channel_next_event() return the channel, or wakes its client. */
 void channel_notify(struct channel *channel);
 

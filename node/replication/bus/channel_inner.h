@@ -20,6 +20,7 @@ enum channel_record {
     CHANNEL_RECORD_CLOSE,
     CHANNEL_RECORD_REFUSE,
     CHANNEL_RECORD_CANCEL, /* u8 enum departure_kind; from WIRE_LEVEL_CHUNKS on */
+    CHANNEL_RECORD_WAIT,   /* wait_state_encode(); only if the mux reads_waits */
 };
 
 struct channel_mux {
@@ -31,6 +32,7 @@ struct channel_mux {
     uint64_t id;
     bool is_dialer; /* This core opens the channels. */
     bool owes_message;
+    bool reads_waits; /* The peer knows CHANNEL_RECORD_WAIT. */
     uint64_t next_channel_id;
     uint64_t sent_count, received_count;   /* Messages. */
     uint64_t sent_size, acknowledged_size; /* Bytes sent, and those that the peer has received. */
@@ -57,6 +59,7 @@ struct channel {
     uint64_t open_sequence; /* The message that opened it; UINT64_MAX: not sent yet. */
     uint64_t rules_hash;    /* Of the user in the last login. */
     struct buf login;       /* To be sent, or received and not applied. */
+    struct buf wait;        /* A report to be sent. */
     struct buf in, out;
     uint64_t in_start, out_start;
     uint64_t credit;        /* Bytes that may be sent. */

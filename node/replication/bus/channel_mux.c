@@ -12,7 +12,7 @@
 #define TIMEOUT_ELECTIONS 2u
 #define TIMEOUT_TICKS 3u
 
-enum flag { FLAG_FROM_DIALER = 1, FLAG_PING = 2, FLAG_RESET = 4 };
+enum flag { FLAG_FROM_DIALER = 1, FLAG_PING = 2, FLAG_RESET = 4, FLAG_READS_WAITS = 8 };
 
 static struct channels *channels_of(struct core *core)
 {
@@ -73,7 +73,7 @@ static struct buf *begin_message(struct core *core, const struct channel_mux *mu
     uint8_t *header = buf_extend(message, HEADER_SIZE);
     put_u64(header, mux->id);
     put_u64(header + 8, mux->sent_count);
-    header[16] = (uint8_t)(flags | (mux->is_dialer ? FLAG_FROM_DIALER : 0));
+    header[16] = (uint8_t)(flags | (mux->is_dialer ? FLAG_FROM_DIALER | FLAG_READS_WAITS : 0));
     put_u64(header + 17, mux->received_size);
     return message;
 }
@@ -146,6 +146,7 @@ void channel_receive(struct core *core, const struct bus_message *message)
     mux->received_count++;
     mux->received_size += message->body.size;
     mux->acknowledged_size = acknowledged_size;
+    mux->reads_waits = (flags & FLAG_READS_WAITS) != 0;
     mux->heard_ms = core->now_ms;
     if ((flags & FLAG_PING) != 0 || mux->received_size - mux->reported_size >= WINDOW_SIZE / 4)
         mux->owes_message = true;

@@ -317,7 +317,6 @@ static void take_back(struct core *core, struct session *session)
     struct buf in = {0};
     (void)recall(core, session);
     session->returned_count += session->forward.queue.count;
-    session->head.is_paused = false; /* Another command is the first now. */
     /* CLIENT REPLY SKIP concerns the first of them, if any. */
     if (session_is_forwarding(session) && pending_at(&session->forward.queue, 0)->is_mute &&
         session->mute == SESSION_REPLIES) {
@@ -509,7 +508,7 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
     if (reader.bad) return ERR_CORRUPT;
     if (session == NULL || epoch != session->forward.epoch) return OK;
     if (frame->from != session->forward.node || session->forward.retry_ms != 0) return OK;
-    if (count == 0) { /* proxy_tick() */
+    if (count == 0) { /* proxy_send_keepalive() */
         core->forwarding->heard_ms = core->now_ms;
         return OK;
     }

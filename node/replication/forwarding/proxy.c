@@ -318,30 +318,11 @@ void proxy_flush(struct core *core)
     }
 }
 
-/* Sends a frame without replies to the origin of @session, unless that node has got one. */
-static void send_keepalive(struct core *core, struct session *session, bool *is_sent)
+void proxy_send_keepalive(struct core *core, struct session *proxy, bool *is_sent)
 {
-    struct peer *peer = session_is_proxy(session)
-                            ? peers_find(core->peers, session->proxy.origin_node)
-                            : NULL;
+    struct peer *peer = peers_find(core->peers, proxy->proxy.origin_node);
     if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_sent[peer - core->peers->list]) return;
-    is_sent[peer - core->peers->list] = send_small_replies(core, session, peer, 0);
-}
-
-void proxy_tick(struct core *core)
-{
-    bool is_sent[PEERS_MAX] = {false};
-    const bool works_long = shard_works_long(core->shard) || ownership_is_paused(core->shard);
-    LIST_EACH(struct session, session, &core->proxies->all, all) {
-        if (list_empty(&session->ready)) continue; /* It is neither ready nor parked. */
-        const struct head *head = &session->head;
-        if (works_long || head->slots.cursor != 0 || head->task.restart != NULL ||
-            head->fetch != NULL)
-            send_keepalive(core, session, is_sent);
-    }
-    if (!works_long || !core->shard->roll_forward.holds_reply) return;
-    LIST_EACH(struct session, session, &core->sessions->waiting, waiting)
-        send_keepalive(core, session, is_sent);
+    is_sent[peer - core->peers->list] = send_small_replies(core, proxy, peer, 0);
 }
 
 static struct session *proxy_of(struct core *core, uint64_t id)

@@ -3,6 +3,7 @@
 #ifndef KV_REPLICATION_FORWARDING_PROXY_H
 #define KV_REPLICATION_FORWARDING_PROXY_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "storage/base/err.h"
@@ -26,7 +27,7 @@ void proxy_supply_fragment(struct core *core, struct peer *peer,
                            const struct fragment_piece *piece);
 /* Drops all sessions of @node after its incoming connection has closed. */
 void proxy_drop_all(struct core *core, uint64_t node);
-/* Sends keepalives to the nodes whose commands are slow or are waiting for a slow command. */
-void proxy_tick(struct core *core);
+/* Sends a frame without replies to the origin of @proxy, unless @is_sent, which is per peer, shows one. */
+void proxy_send_keepalive(struct core *core, struct session *proxy, bool *is_sent);
 
 #endif

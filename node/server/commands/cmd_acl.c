@@ -17,7 +17,7 @@
 
 bool cmd_acl_is_ready(struct eval *eval)
 {
-    eval->is_later = !access_catch_up(eval->core, eval->session);
+    eval_defer_local(eval, !access_catch_up(eval->core, eval->session), WAIT_READ_INDEX);
     if (eval->is_later) return false;
     return !users_are_unknown(eval->core->users) || eval_error(eval, ACCESS_BEHIND_TEXT);
 }

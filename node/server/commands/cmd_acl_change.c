@@ -43,7 +43,7 @@ static bool hash(struct eval *eval, struct slice plain, struct password *passwor
 {
     const enum passwords_state state = passwords_hash(eval->core->passwords, plain,
                                                       eval->core->now_ms, password);
-    eval->is_later = state == PASSWORDS_WAITS;
+    eval_defer_local(eval, state == PASSWORDS_WAITS, WAIT_AUTH);
     return state == PASSWORDS_FULL ? eval_error(eval, PASSWORDS_FULL_TEXT)
                                    : state == PASSWORDS_DONE;
 }

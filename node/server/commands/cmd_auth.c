@@ -12,7 +12,7 @@
 
 static bool retry_later(struct eval *eval)
 {
-    eval->is_later = true;
+    eval_defer_local(eval, true, WAIT_AUTH);
     return false;
 }
 

@@ -99,7 +99,7 @@ static void backup_begin(struct eval *eval)
                                        core->now_ms, &backup);
     switch (err) {
     case OK: put_begun(eval, backup); return;
-    case ERR_AGAIN: eval->is_later = true; return;
+    case ERR_AGAIN: eval_defer_local(eval, true, WAIT_BACKUP); return;
     case ERR_FULL:
         eval_error(eval, "ERR this node has reached its limit of concurrent backups: use another "
                          "node, or retry later");
@@ -128,7 +128,7 @@ static void backup_read(struct eval *eval)
                                       core->now_ms, &data);
     switch (err) {
     case OK: resp_put_bulk(eval->out, data); return;
-    case ERR_AGAIN: eval->is_later = true; return;
+    case ERR_AGAIN: eval_defer_local(eval, true, WAIT_BACKUP); return;
     case ERR_NOT_FOUND:
         eval_error(eval, "NOBACKUP there is no such backup or file: it ended, or its files could "
                          "not be retained; restart the backup");
@@ -171,7 +171,7 @@ static void backup_log(struct eval *eval)
                                           &position, &records);
     switch (err) {
     case OK: put_log(eval, first, position.index - 1, buf_slice(&records)); break;
-    case ERR_AGAIN: eval->is_later = true; break;
+    case ERR_AGAIN: eval_defer_local(eval, true, WAIT_BACKUP); break;
     case ERR_INVALID: eval_error(eval, "ERR the offset is beyond the end of the record"); break;
     case ERR_NOT_FOUND:
         eval_errorf(eval, "COMPACTED this node's log starts at index %" PRIu64,
@@ -239,7 +239,7 @@ static void backup_next(struct eval *eval)
 
     const enum err err = backup_selection_fill(selection, eval);
     switch (err) {
-    case ERR_AGAIN: eval->is_later = true; return;
+    case ERR_AGAIN: eval_defer_local(eval, true, WAIT_BACKUP); return;
     case ERR_MORE:
         put_page(eval, selection, false);
         backup_selection_next_page(selection);

@@ -176,7 +176,9 @@ static bool parse_list(struct eval *eval, struct filter *filter)
 static void list_here(const struct core *core, const struct filter *filter, struct buf *text)
 {
     LIST_EACH(const struct session, session, &core->sessions->all, all) {
-        if (matches(core, session, filter)) cmd_client_describe(core, session, text);
+        if (!matches(core, session, filter)) continue;
+        cmd_client_describe(core, session, text);
+        cmd_client_describe_wait(core, session, text);
     }
 }
 
@@ -339,7 +341,8 @@ static void unblock(struct eval *eval, uint64_t id, bool is_error)
 {
     struct session *session = client_id_find(eval->core, id);
     if (session != NULL) {
-        eval->is_later = fanout_may_wait(eval) && awaits_recall(eval->core, session);
+        eval_defer_local(eval, fanout_may_wait(eval) && awaits_recall(eval->core, session),
+                         WAIT_PEERS);
         if (!eval->is_later) resp_put_int(eval->out, unblock_here(session, is_error));
         return;
     }

@@ -49,7 +49,7 @@ bool cmd_config_catch_up(struct eval *eval)
         /* After a start, only a leader can tell how much of the log is committed. */
         const bool is_starting = core->now_ms < core->started_ms + START_TIMEOUT_MS &&
                                  !leader_in_reach(core);
-        eval->is_later = is_starting || !barrier_login(core, eval->session);
+        eval_defer_local(eval, is_starting || !barrier_login(core, eval->session), WAIT_READ_INDEX);
     }
     if (!eval->is_later) global_options_load(core);
     return !eval->is_later;
@@ -195,7 +195,8 @@ void cmd_config_replicate(struct eval *eval)
     if (!is_sent) return;
 
     if (fanout_may_wait(eval) && !is_stored(eval)) {
-        eval->is_later = core->now_ms < wait->until_ms && global_options_can_store(core);
+        eval_defer_local(eval, core->now_ms < wait->until_ms && global_options_can_store(core),
+                         WAIT_COMMIT);
         if (eval->is_later) return;
         logger_write(core, CONFIG_INFO, "options_changed",
                      "the change is in force, but no leader has stored it yet: until one does, it "

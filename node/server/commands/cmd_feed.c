@@ -87,7 +87,7 @@ static bool parse(struct eval *eval, struct request *request)
 static bool catch_up(struct eval *eval)
 {
     const enum readindex_state state = readindex_ready(eval->core, &eval->session->head.read);
-    eval->is_later = state == READINDEX_WAITS;
+    eval_defer_local(eval, state == READINDEX_WAITS, WAIT_READ_INDEX);
     return state == READINDEX_FAILED ? eval_error(eval, READINDEX_FAILED_TEXT) : !eval->is_later;
 }
 
@@ -99,7 +99,7 @@ static bool settle(struct eval *eval, struct request *request)
     const struct store *store = core->shard->store;
     if (!(want->is_key ? ownership_require_key(eval, want->from)
                        : ownership_require_database(eval))) {
-        eval->is_later = eval->waits;
+        eval_defer_local(eval, eval->waits, WAIT_MIGRATION);
         return false;
     }
     request->revisions = ownership_revisions(eval->shard, eval->selected, eval->database,
@@ -178,7 +178,7 @@ void cmd_kv_watch(struct eval *eval)
         return;
     }
     if (session->wait_count > 0) { /* First what was asked before. */
-        eval->is_later = true;
+        eval_defer_local(eval, true, WAIT_PIPELINE);
         return;
     }
     if (!parse(eval, &request)) return;

@@ -64,8 +64,8 @@ static void end_pause(struct core *core)
     *core->pause = (struct cmd_pause){0};
     core->more = true;
     LIST_EACH(struct session, session, &core->sessions->all, all) {
-        if (!session->head.is_paused) continue;
-        session->head.is_paused = false;
+        if (session->head.wait != WAIT_CLIENT_PAUSE) continue;
+        session->head.wait = WAIT_RUNNING;
         session->active_ms = core->now_ms; /* Paused time is not idle time. */
         sessions_mark_ready(core, session);
     }
@@ -140,12 +140,8 @@ bool cmd_pause_delays(struct core *core, struct session *session, const struct c
         return false;
     if (pause->is_all) {
         /* An operator must be able to authenticate, and to end the pause. */
-        session->head.is_paused = (command->open != OPEN_TO_ALL || traits_is_internal(command)) &&
-                                  (subcommand_flags(command, args, count) & SUBCOMMAND_UNPAUSES) ==
-                                      0;
-    } else {
-        session->head.is_paused = !txn_is_open(session) &&
-                                  any_writes(core, session, command, args, count);
+        return (command->open != OPEN_TO_ALL || traits_is_internal(command)) &&
+               (subcommand_flags(command, args, count) & SUBCOMMAND_UNPAUSES) == 0;
     }
-    return session->head.is_paused;
+    return !txn_is_open(session) && any_writes(core, session, command, args, count);
 }

@@ -21,7 +21,7 @@ struct cmd_pause {
     uint64_t session, command_count;
 };
 
-/* During a pause: returns whether the head command of @session must wait, and records that in head.is_paused. */
+/* During a pause: returns whether the head command of @session must wait. */
 bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
                       const struct slice *args, uint32_t count);
 /* Call before sessions run. Ends the pause when it expires. */

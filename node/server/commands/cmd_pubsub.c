@@ -42,7 +42,7 @@ static bool is_client(struct eval *eval)
 static void end_slice(struct eval *eval, bool has_more)
 {
     pubsub_hold_replies(eval->core, eval->session);
-    eval->is_later = has_more;
+    eval_defer_local(eval, has_more, WAIT_RUNNING);
     if (has_more) eval->core->more = true;
 }
 
@@ -139,7 +139,7 @@ void cmd_publish(struct eval *eval)
         (is_first && pubsub_publish(eval->core, eval->session, &message, &count))) {
         resp_put_int(eval->out, (int64_t)count);
     } else {
-        eval->is_later = true;
+        eval_defer_local(eval, true, WAIT_PUBSUB);
     }
 }
 
@@ -168,7 +168,7 @@ void cmd_publish_all(struct eval *eval)
     uint64_t count = 0;
     if (!is_client(eval)) return;
     if (!is_decided(eval)) {
-        eval->is_later = true;
+        eval_defer_local(eval, true, WAIT_COMMIT);
         return;
     }
     if (!eval->session->exec.is_done) return;
@@ -181,7 +181,7 @@ void cmd_publish_all(struct eval *eval)
         const bool is_spent = work_pubsub_is_spent(&eval->shard->work);
         if (is_spent || pubsub_must_wait(eval->core, eval->session)) {
             if (is_spent) eval->core->more = true;
-            eval->is_later = true;
+            eval_defer_local(eval, true, WAIT_PUBSUB);
             return;
         }
         if (!may_publish(eval, &message)) continue;

@@ -45,7 +45,7 @@ static bool is_over(struct eval *eval, int64_t wanted, int64_t timeout_ms, int64
     if (is_here != NULL) *is_here = acks->index > 0 && acks->index <= persisted;
     if (acks->index > 0 && *count >= wanted && (is_here == NULL || *is_here)) return true;
     if (eval->core->now_ms >= acks->until_ms) return true;
-    eval->waits = true;
+    eval_defer(eval, WAIT_REPLICAS);
     return false;
 }
 

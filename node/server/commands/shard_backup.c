@@ -112,7 +112,7 @@ void shard_backup_cut(struct eval *eval)
     if (client == NULL) return;
     if (client->round == NULL) client->round = mem_zero(sizeof *client->round);
     const enum err err = cut_round_step(eval->core, client->round, message);
-    eval->is_later = err == ERR_MORE;
+    eval_defer_local(eval, err == ERR_MORE, WAIT_BACKUP);
     if (err == ERR_AGAIN) eval_errorf(eval, "NOBACKUP %s", message);
     if (err != OK) return;
     cut_encode(&client->round->cut, &bytes);
@@ -148,7 +148,7 @@ static void call(struct eval *eval, struct bus_address to, const struct slice *a
     const enum rpc_result result = client->rpc.pending_count > 0
                                        ? rpc_poll(eval->core, &client->rpc, TIMEOUT_MS, &reply)
                                        : RPC_FAILED;
-    eval->is_later = result == RPC_WAITING;
+    eval_defer_local(eval, result == RPC_WAITING, WAIT_BACKUP);
     if (result == RPC_REPLY) buf_append(eval->out, reply.data, reply.size);
     if (result == RPC_FAILED)
         eval_errorf(eval, "NOBACKUP shard %u is unavailable on this node: see kvctl shard list",

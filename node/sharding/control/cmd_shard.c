@@ -536,7 +536,7 @@ void cmd_shard_submit(struct eval *eval)
     while (!slice_equal_fold(eval->args[1], control_operation_name(request.operation.kind)))
         request.operation.kind++;
     const enum shard_operation_kind kind = request.operation.kind;
-    eval->waits = !cmd_shard_has_usage(eval);
+    if (!cmd_shard_has_usage(eval)) eval_defer(eval, WAIT_SHARD);
     request.map = eval->waits ? NULL : cmd_shard_copy_map(eval);
     if (request.map == NULL) return;
     member_reconcile_collect(eval->core, &view);

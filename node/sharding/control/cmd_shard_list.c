@@ -145,7 +145,7 @@ void cmd_shard_list(struct eval *eval)
     struct buf text = {0};
     struct json json = {.out = &text};
     struct placement placement;
-    eval->is_later = !cmd_shard_has_usage(eval);
+    eval_defer_local(eval, !cmd_shard_has_usage(eval), WAIT_SHARD);
     struct shard_map *map = eval->is_later ? NULL : cmd_shard_copy_map(eval);
     if (map == NULL) return;
     json_map(&json, NULL);

@@ -426,7 +426,7 @@ void cmd_shard_plan(struct eval *eval)
     struct member_reconcile_view view;
     struct placement present;
     struct plan plan = {.eval = eval, .first_argument = 3u + is_confirmed, .present = &present};
-    eval->waits = !cmd_shard_has_usage(eval);
+    if (!cmd_shard_has_usage(eval)) eval_defer(eval, WAIT_SHARD);
     plan.map = eval->waits ? NULL : cmd_shard_copy_map(eval);
     if (plan.map == NULL) return;
     member_reconcile_collect(eval->core, &view);

@@ -83,7 +83,8 @@ static enum migration_reason receive(struct migration *migration, struct eval *e
     reason = migration_ingest_payload(&migration->import, eval, record, request);
     eval->out->size = reply_offset; /* The reason replaces an error reply. */
     /* A job or an intent may have locked a reserved key. */
-    eval->waits |= eval->shard->jobs.is_hit || eval->session->head.slots.verdict != 0;
+    if (eval->shard->jobs.is_hit || eval->session->head.slots.verdict != 0)
+        eval_defer(eval, WAIT_LOCK);
     if (reason != MIGRATION_NO_REASON || eval->waits) {
         eval_rollback(eval, &mark);
         return reason;

@@ -60,7 +60,7 @@ bool migration_await_settled(struct migration *migration, struct eval *eval)
 {
     if (migration_is_settled(migration)) return true;
     eval->session->head.applied_batch = migration->batch;
-    eval->waits = true;
+    eval_defer(eval, WAIT_APPLY);
     return false;
 }
 

@@ -43,7 +43,7 @@ static enum migration_reason check_memory(struct migration_ingest *import, struc
     if (import->batch > shard->batches.retired_number &&
         !memory_admits(shard, MEMORY_BULK, size + 2 * in_flight)) {
         eval->session->head.applied_batch = import->batch;
-        eval->waits = true;
+        eval_defer(eval, WAIT_APPLY);
         return MIGRATION_OOM;
     }
     if (!may_evict)
@@ -53,7 +53,7 @@ static enum migration_reason check_memory(struct migration_ingest *import, struc
         return MIGRATION_NO_REASON;
     }
     if (import->full_until_ms == 0) import->full_until_ms = now_ms + EVICTION_WAIT_MS;
-    eval->waits = now_ms < import->full_until_ms;
+    if (now_ms < import->full_until_ms) eval_defer(eval, WAIT_EVICTION);
     return MIGRATION_OOM;
 }
 
@@ -226,7 +226,8 @@ static enum migration_reason import_piece(struct eval *eval, struct slot_range r
     if (size > PUT_SIZE_MAX || end > size) return MIGRATION_MISMATCH;
     /* The log takes the buffer without a copy only if the put is alone in its entry. */
     if (end == size && size > PREPARE_BUILD_SIZE && !batches_open_empty(&eval->shard->batches)) {
-        eval->session->head.wants_alone = eval->waits = true;
+        eval->session->head.wants_alone = true;
+        eval_defer(eval, WAIT_APPLY);
         eval->core->more = true;
         return MIGRATION_NO_REASON;
     }
@@ -248,7 +249,7 @@ enum migration_reason migration_ingest_payload(struct migration_ingest *import, 
     if (batches->in_flight_size + batches_open_size(batches) >
         eval->shard->config->segment_size / 4) {
         eval->session->head.applied_batch = view_newest_batch(eval->shard);
-        eval->waits = true;
+        eval_defer(eval, WAIT_APPLY);
         return MIGRATION_NO_REASON;
     }
     eval->database = record->stored_database;

@@ -73,11 +73,12 @@ void router_pin_command(struct eval *eval)
     } else if (router == NULL || (uint64_t)shard >= SHARDS_MAX ||
                eval->core->sharding->map->shards[shard].state == SHARD_ABSENT) {
         /* This node may not have applied the shard's creation yet. */
-        eval->is_later = readindex_ready(eval->core, &session->head.read) == READINDEX_WAITS;
+        eval_defer_local(eval, readindex_ready(eval->core, &session->head.read) == READINDEX_WAITS,
+                         WAIT_READ_INDEX);
         if (eval->is_later) return;
         eval_errorf(eval, "ERR there is no shard %" PRId64 ": see KV.SHARD LIST", shard);
     } else if (session->wait_count > 0) {
-        eval->is_later = true;
+        eval_defer_local(eval, true, WAIT_PIPELINE);
     } else {
         const struct bus_address to = {.node = router_replica(router, (uint64_t)shard),
                                        .shard = (uint8_t)shard};

@@ -450,7 +450,9 @@ NOINLINE enum router_result router_search_dispatch(struct router *router, struct
     struct router_client *client = client_of(session);
     const struct router_search *search = client->search;
     while (search->stage < STAGE_MERGE && search->error.size == 0) {
-        if (!advance(client, call)) return ROUTER_LATER;
+        if (advance(client, call)) continue;
+        session_defer(session, WAIT_SHARD);
+        return ROUTER_LATER;
     }
     if (search->stage == STAGE_DECLINED) return ROUTER_DIRECT;
 
@@ -459,6 +461,7 @@ NOINLINE enum router_result router_search_dispatch(struct router *router, struct
     } else if (merge(client, call)) {
         session_add_wait(session, (struct session_wait){0});
     } else {
+        session_defer(session, WAIT_RUNNING);
         return ROUTER_LATER;
     }
     router->core->outcome |= OUTCOME_RAN;

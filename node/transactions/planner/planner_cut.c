@@ -70,7 +70,7 @@ void planner_snapshot_command(struct eval *eval)
         restart->cut_number = cuts->failed_number + 1;
         distributed_back_off(shard, eval->session, cuts->failed_shard);
     }
-    eval->waits = true;
+    eval_defer(eval, WAIT_SHARD);
     if (!may_begin(eval->core, cuts)) return;
     restart->long_wait_count = cuts->long_wait_count;
     restart->slow_shard = cuts->slow_shard;

@@ -22,7 +22,7 @@ static void await_next_lock(const struct eval *job)
     while (!job->session->head.task.pauses_expiry && job->core->now_ms < reads->next_lock_ms) {
         if (reads->next_lock_ms < sharding->deadline_ms)
             sharding->deadline_ms = reads->next_lock_ms;
-        job_pause(job->job, true);
+        job_pause(job->job, WAIT_SHARD);
     }
 }
 

@@ -41,7 +41,8 @@ static struct script_machine *machine_of(struct shard *shard)
 /* Throttles back-to-back long scripts that cannot be time-sliced. */
 static bool is_throttled(struct eval *eval)
 {
-    eval->waits = eval->session->head.task.is_heavy && eval->shard->rest_ms != 0;
+    if (eval->session->head.task.is_heavy && eval->shard->rest_ms != 0)
+        eval_defer(eval, WAIT_ADMISSION);
     return eval->waits;
 }
 
@@ -278,7 +279,7 @@ static void run_inline(struct eval *eval, const struct eval_script *script)
         end = execute(shard->machine, eval, &run, script);
         work_charge(&eval->shard->work, run.units / WORK_UNITS_PER_COMMAND);
         if (end <= SCRIPT_FAILED && run.messages.size > 0 && outbox_is_full(shard)) {
-            eval->waits = is_top_level;
+            if (is_top_level) eval_defer(eval, WAIT_PUBSUB);
             run.refusal = "TRYAGAIN the script publish queue is full: nothing was changed";
             end = SCRIPT_STOPPED;
         }
@@ -558,7 +559,7 @@ bool eval_script_resume_job(struct eval *eval)
                     " ms (script-time-limit): nothing was changed",
                     limit_ms);
     } else if (head->job == NULL && !may_begin_job(eval)) {
-        eval->waits = true;
+        eval_defer(eval, WAIT_ADMISSION);
     } else {
         run_slice(eval);
     }

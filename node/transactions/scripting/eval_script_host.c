@@ -51,7 +51,10 @@ static bool work(struct eval_script_run *run, uint64_t units)
     work_charge_units(&shard->work, units < INT32_MAX ? units : INT32_MAX);
     if (run->is_unsliced && shard->work.work_left < WORK_TRANSACTION_UNITS - HEAVY_UNITS) {
         if (shard->rest_ms == 0) shard->heavy_ms = run->whole->core->now_ms;
-        if (shard->rest_ms != 0) run->whole->waits = run->whole->session->head.task.is_heavy = true;
+        if (shard->rest_ms != 0) {
+            run->whole->session->head.task.is_heavy = true;
+            eval_defer(run->whole, WAIT_ADMISSION);
+        }
     }
     if (work_is_exceeded(&shard->work) && !run->whole->waits) run->whole->overflows = true;
     return !run->whole->overflows && !run->whole->waits;

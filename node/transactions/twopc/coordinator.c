@@ -256,13 +256,19 @@ void coordinator_flush(struct coordinator *coordinator)
 
 /* Decides whether the transaction may be shed (node/server/abandon.h). A participant that does not report may be busy
  * or waiting. Its silence counts as a wait only while transactions pile up here. */
-static void update_remote_wait(const struct coordinator *coordinator)
+static enum wait_reason remote_wait(const struct coordinator *coordinator)
 {
     const struct eval *job = coordinator->job;
     const bool is_presumed = (coordinator->awaited & ~coordinator->reporting) != 0 &&
                              job->core->now_ms - coordinator->awaited_ms >= DEPARTURE_STALL_MS &&
                              job->shard->distributed.coordinator_count >= DEPARTURE_OVERLOAD_COUNT;
-    job_set_remote_wait(job->job, coordinator->waiting != 0 || is_presumed);
+    return coordinator->waiting != 0 || is_presumed ? WAIT_LOCK : WAIT_SHARD;
+}
+
+static void update_remote_wait(const struct coordinator *coordinator)
+{
+    struct job *job = coordinator->job->job;
+    if (job_is_asleep(job)) job_set_wait(job, remote_wait(coordinator));
 }
 
 /* @awaited: the bit of the shard whose result is needed, or 0 for votes, which need no further lock. */
@@ -275,8 +281,7 @@ static void await_message(struct coordinator *coordinator, uint64_t awaited)
     coordinator_flush(coordinator);
     coordinator->awaited = awaited;
     coordinator->awaited_ms = coordinator->job->core->now_ms;
-    update_remote_wait(coordinator);
-    job_sleep(coordinator->job->job);
+    job_sleep(coordinator->job->job, remote_wait(coordinator));
 }
 
 void coordinator_send(struct coordinator *coordinator, uint64_t shard,
@@ -444,7 +449,7 @@ static bool is_ahead(const struct coordinator *coordinator)
  * holds its locks until they are committed. */
 void coordinator_await_earlier_commands(const struct coordinator *coordinator)
 {
-    while (is_ahead(coordinator)) job_pause(coordinator->job->job, true);
+    while (is_ahead(coordinator)) job_pause(coordinator->job->job, WAIT_APPLY);
     if (coordinator->has_asked_ahead) task_exit(coordinator->job, TASK_WAITS);
 }
 

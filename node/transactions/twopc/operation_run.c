@@ -305,7 +305,7 @@ static void confirm_leadership(const struct run *run)
 {
     const struct shard *shard = run->job->shard;
     const uint64_t round = replica_read_request(shard->replica);
-    while (shard->confirmed_seen < round) job_pause(run->job->job, true);
+    while (shard->confirmed_seen < round) job_pause(run->job->job, WAIT_APPLY);
 }
 
 static void fix_time(const struct run *run)
@@ -356,10 +356,10 @@ static void lock_databases(const struct run *run)
         if ((run->operation->number >> name & 1) != 0 && ownership_slot_count(shard, stored) > 0)
             locked |= 1u << stored;
     }
-    while (lock_queue_awaits_long_job(job, locked)) job_pause(job, true);
+    while (lock_queue_awaits_long_job(job, locked)) job_pause(job, WAIT_LOCK);
     for (uint32_t stored = 0; stored < SPACE_DATABASES; stored++) {
         if ((locked >> stored & 1) == 0) continue;
-        while (!job_lock_database(job, stored)) job_pause(job, true);
+        while (!job_lock_database(job, stored)) job_pause(job, WAIT_LOCK);
         slot_count += ownership_slot_count(shard, stored);
         /* A key with a read intent must not expire unnoticed during the next wait. */
         if (run->operation->kind == OPERATION_LOCK && (shard->intents.databases >> stored & 1) != 0)

@@ -178,7 +178,7 @@ void participant_tick_all(struct twopc *twopc, uint64_t lost_node)
             fail(participant, TWOPC_CONFLICT);
         } else {
             participant->link.is_waiting = job_of(participant) != NULL
-                                               ? job_is_waiting(job_of(participant))
+                                               ? wait_is_queued(job_wait(job_of(participant)))
                                                : participant->stage == STAGE_QUEUED;
             twopc_link_flush(&participant->link);
         }
@@ -297,7 +297,7 @@ static struct operation next_operation(struct participant *participant, struct e
         const bool is_backed_up = link->out.size > MIB;
         link->is_corked = false;
         twopc_link_flush(link);
-        if (!is_backed_up || link->out.size > 0) job_sleep(job->job);
+        if (!is_backed_up || link->out.size > 0) job_sleep(job->job, WAIT_SHARD);
     }
     link->is_corked = true;
     if (!operation_decode(frame, &participant->args, &operation))
@@ -338,7 +338,7 @@ static void vote(struct participant *participant, struct eval *job)
     if (!has_intent) participant->due_round = replica_read_request(job->shard->replica);
     participant->is_voting = true;
     /* run() sends the vote. A prepared job stays, so that an older transaction can wound it. */
-    for (;;) job_sleep(job->job);
+    for (;;) job_sleep(job->job, WAIT_SHARD);
 }
 
 static void run_job(struct eval *job)

@@ -102,7 +102,7 @@ static bool is_readable(struct request *request, struct slice key)
     }
     if (ownership_admits_key(eval, key) && holders == 0) return true;
     if (holders != 0) lock_wait(eval, holders);
-    eval->waits = true;
+    eval_defer(eval, WAIT_LOCK);
     return false;
 }
 

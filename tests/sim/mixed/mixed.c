@@ -132,6 +132,8 @@ static void choose_thresholds(struct mixed *mixed)
         config->dead_after_ms = 1000;
         if (!mixed->features.is_ordered) config->pipeline_order = CONFIG_ORDER_KEY;
         config->script_time_ms = 3600000;
+        if (mixed->features.has_faults && sim->options.seed % 8 == 5)
+            config->queue_timeout_ms = 200;
         if (!mixed->features.has_drift) sim->nodes[i].mono_drift_ppm = 0;
     }
     sim_note(sim,

@@ -64,6 +64,13 @@ static bool has_outage(const struct mixed_anomaly *anomaly)
     return anomaly->op->causes.has_outage;
 }
 
+/* The leader's clock may run fast. */
+static bool has_outlasted_queue_timeout(const struct mixed_anomaly *anomaly)
+{
+    const uint64_t timeout_ms = anomaly->mixed->sim->nodes[0].config.queue_timeout_ms;
+    return anomaly->op->answered_ms - anomaly->op->sent_ms >= timeout_ms - timeout_ms / 10;
+}
+
 static bool has_any_outage(const struct mixed_anomaly *anomaly)
 {
     return anomaly->op->causes.has_any_outage;

@@ -1,0 +1,71 @@
+/* Wait reasons: their finding, and the reports of other cores. */
+#include "node/monitoring/doctor.h"
+#include "node/session/wait_state.h"
+#include "tests/node/core_fixture.h"
+
+static void pass(struct fixture *fixture, uint32_t seconds)
+{
+    for (uint32_t i = 0; i < seconds; i++) {
+        fixture->now_ms += 998;
+        fixture->wall_ms += 998;
+        fixture_run(fixture, 2);
+    }
+}
+
+static const char *finding_of(const struct fixture *fixture)
+{
+    const struct findings *findings = doctor_findings(fixture->core);
+    for (uint32_t i = 0; i < findings->count; i++) {
+        if (strcmp(findings->list[i].code, "long_waits") == 0) return findings->list[i].what;
+    }
+    return "";
+}
+
+TEST(waits, doctor_reports_a_long_wait_with_its_reason)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    fixture.config.script_time_ms = 3600000;
+    fixture_put(&fixture, 1, "BLPOP list 0\r\nINCR k\r\n");
+    pass(&fixture, 10);
+    EXPECT_TEXT(finding_of(&fixture), "");
+
+    fixture_put(&fixture, 0, "EVAL \"redis.call('incr',KEYS[1]) while true do end\" 1 k\r\n");
+    pass(&fixture, 1);
+    fixture_put(&fixture, 2, "RPUSH list x\r\n");
+    pass(&fixture, 3);
+    EXPECT_TEXT(finding_of(&fixture), ""); /* The time in BLPOP does not count. */
+    pass(&fixture, 4);
+    assert_non_null(strstr(finding_of(&fixture), "2 clients have waited more than 5 s"));
+    assert_non_null(strstr(finding_of(&fixture), ": lock"));
+
+    fixture_put(&fixture, 2, "SCRIPT KILL\r\n");
+    pass(&fixture, 25);
+    EXPECT_TEXT(finding_of(&fixture), "");
+    fixture_close(&fixture);
+}
+
+TEST(waits, report_ends_with_its_command_or_its_sender)
+{
+    struct session *session = session_create(SESSION_CLIENT, 1, NULL, 0);
+    struct wait_event event = {.reason = WAIT_LOCK, .age_ms = 300, .blocker = "10.0.0.7:1"};
+    struct buf report = {0};
+    wait_state_encode(&event, &report);
+    EXPECT_FALSE(wait_state_receive(session, slice_of(report.data, 8), 1000));
+    EXPECT_FALSE(wait_state_reported(session, 1000, &event));
+
+    EXPECT_TRUE(wait_state_receive(session, buf_slice(&report), 1000));
+    event = (struct wait_event){0};
+    EXPECT_TRUE(wait_state_reported(session, 3000, &event));
+    EXPECT_EQ(event.age_ms, 2300);
+    EXPECT_TEXT(event.blocker, "10.0.0.7:1");
+    EXPECT_FALSE(wait_state_reported(session, 4000, &event));
+    session->command_count++;
+    EXPECT_FALSE(wait_state_reported(session, 1000, &event));
+
+    report.data[0] = WAIT_REASON_COUNT; /* A reason of a later release. */
+    EXPECT_TRUE(wait_state_receive(session, buf_slice(&report), 1000));
+    EXPECT_FALSE(wait_state_reported(session, 1000, &event));
+    buf_close(&report);
+    session_free(session);
+}
