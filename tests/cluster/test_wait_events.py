@@ -52,7 +52,7 @@ class WaitEvents(unittest.TestCase):
             wait_until("CLIENT LIST has the reason", lambda c=client: self.line_of(c).get("wait") == "lock")
         self.assertNotIn("wait", self.line_of(admin))
 
-        wait_until("doctor reports it", lambda: "long_waits" in self.cluster.kvctl("-o", "json", "doctor").stdout, 60)
+        wait_until("doctor reports it", lambda: "long_waits" in str(self.cluster.kvctl("-o", "json", "doctor").stdout), 60)
         for node, client in zip(nodes, clients, strict=True):
             wait_until("the overview has it", lambda n=node, c=client: (address(c), "lock") in [
                 (wait["client"], wait["reason"]) for wait in json.loads(n.http("/overview")[1])["waits"]])

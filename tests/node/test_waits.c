@@ -2,6 +2,7 @@
 #include "node/monitoring/doctor.h"
 #include "node/session/wait_state.h"
 #include "tests/node/core_fixture.h"
+#include "tests/test.h"
 
 static void pass(struct fixture *fixture, uint32_t seconds)
 {
