@@ -59,10 +59,16 @@ static void check_deadline(struct core *core, struct session *session)
     core->more = true;
 }
 
+/* Most connections of a pool have no command, now or at the last sample. */
+static bool is_idle(const struct session *session)
+{
+    return session->wait.sampled == WAIT_NONE && session_input(session) == 0 &&
+           session->sent == session_end(session) && !session_awaits_replies(session);
+}
+
 static void sample(struct core *core, struct session *session, uint64_t elapsed_ms)
 {
     const struct wait_event event = wait_view_current(core, session);
-    if (event.reason == WAIT_NONE && session->wait.sampled == WAIT_NONE) return;
     wait_state_sample(session, event.reason, core->now_ms, elapsed_ms);
     check_deadline(core, session);
     if (session->kind != SESSION_CLIENT) {
@@ -85,8 +91,11 @@ void wait_tick(struct core *core)
     for (uint32_t i = 0; i < WAIT_REASON_COUNT; i++)
         core->sessions->waits[i].count = core->sessions->waits[i].longest_ms = 0;
 
-    LIST_EACH(struct session, session, &core->sessions->all, all) sample(core, session, elapsed_ms);
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        if (!is_idle(session)) sample(core, session, elapsed_ms);
+    }
     LIST_EACH(struct session, proxy, &core->proxies->all, all) {
+        if (is_idle(proxy)) continue;
         sample(core, proxy, elapsed_ms);
         if (proxy->wait.since_ms == core->now_ms) continue; /* The wait has only just begun. */
         if (wait_rule_of(proxy->wait.sampled)->needs_keepalive ||
