@@ -545,12 +545,11 @@ TEST(host_disk, read_that_hangs_delays_no_other_and_threads_come_on_demand)
 {
     uv_loop_t loop;
     struct host_lanes lanes;
-    struct host_watchdog watch = {0};
     struct disk_op ops[20];
     const struct host_lane *lane = &lanes.list[DISK_LANE_READ];
     EXPECT_EQ(sem_init(&held_reads, 0, 0), 0);
     EXPECT_EQ(uv_loop_init(&loop), 0);
-    EXPECT_TRUE(host_lanes_start(&lanes, &loop, &watch, run_held, &ops[0]));
+    EXPECT_TRUE(host_lanes_start(&lanes, &loop, run_held, &ops[0]));
     done_count = 0;
     for (uint32_t i = 0; i < 20; i++) {
         ops[i] = (struct disk_op){.kind = DISK_READ, .lane = DISK_LANE_READ, .done = note_done};

@@ -16,15 +16,26 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_net.h"
 #include "node/server/host/host_options.h"
+#include "node/server/host/host_work.h"
 #include "storage/base/mem.h"
+
+#define LOAD_WAIT_MS 300u /* For which ACL LOAD may delay the event loop. */
 
 static struct {
     struct config *config;
     struct core *core;
     struct slice user_lines; /* the `user` directives of redis.conf */
     bool may_be_exempt;
-    bool is_open; /* known to be open even before the log is read */
+    bool is_open;                        /* known to be open even before the log is read */
+    uint64_t read_count, applied_number; /* See host_auth_file.number. */
+    bool is_load_overdue;                /* The read of an earlier ACL LOAD has not returned. */
 } auth;
+
+struct load {
+    struct host_work work;
+    struct host_auth_file file;
+    bool is_overdue;
+};
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
 
@@ -83,27 +94,51 @@ static const char *source_of_users(void)
     return auth.config->acl_file[0] != 0 ? "aclfile: " : "requirepass";
 }
 
+void host_auth_prepare_file(struct host_auth_file *file)
+{
+    *file = (struct host_auth_file){.number = ++auth.read_count};
+    memcpy(file->path, auth.config->acl_file, sizeof file->path);
+}
+
+void host_auth_read_file(struct host_auth_file *file)
+{
+    buf_append(&file->text, auth.user_lines.data, auth.user_lines.size);
+    if (file->path[0] != 0)
+        file->err = host_options_read("aclfile", file->path, &file->text, file->reason);
+}
+
+static void close_file(struct host_auth_file *file)
+{
+    password_wipe(buf_slice(&file->text));
+    buf_close(&file->text);
+}
+
 /* Loads the users into the core, or into @users for validation. */
+static enum err apply_file(struct host_auth_file *file, struct users *users, char *message)
+{
+    if (file->err != OK) return err_say(file->err, message, "%s", file->reason);
+    if (file->number < auth.applied_number)
+        return err_say(ERR_AGAIN, message,
+                       "aclfile: ACL LOAD has overtaken this read: send SIGHUP again");
+
+    const struct slice text = buf_slice(&file->text);
+    const enum err err = users != NULL
+                             ? users_configure(users, text, auth.config->requirepass, file->reason)
+                             : core_configure_users(auth.core, text, file->reason);
+    if (err != OK)
+        return err_say(err, message, "%s%.200s: %s", source_of_users(), file->path, file->reason);
+    auth.applied_number = file->number;
+    return OK;
+}
+
+/* Only at startup, because it blocks. */
 static enum err read_users(struct users *users, char *message)
 {
-    char reason[HOST_OPTIONS_MESSAGE_SIZE];
-    const struct config *config = auth.config;
-    struct buf file = {0};
-    buf_append(&file, auth.user_lines.data, auth.user_lines.size);
-    enum err err = config->acl_file[0] == 0
-                       ? OK
-                       : host_options_read("aclfile", config->acl_file, &file, reason);
-    if (err != OK) {
-        (void)err_say(err, message, "%s", reason);
-    } else {
-        err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
-                            : core_configure_users(auth.core, buf_slice(&file), reason);
-        if (err != OK)
-            (void)err_say(err, message, "%s%.200s: %s", source_of_users(), config->acl_file,
-                          reason);
-    }
-    password_wipe(buf_slice(&file));
-    buf_close(&file);
+    struct host_auth_file file;
+    host_auth_prepare_file(&file);
+    host_auth_read_file(&file);
+    const enum err err = apply_file(&file, users, message);
+    close_file(&file);
     return err;
 }
 
@@ -120,13 +155,44 @@ static enum err validate_users(bool *is_open, char *message)
     return err;
 }
 
-static bool load_users(void *context, char *message)
+static void run_load(void *context)
 {
-    (void)context;
-    return read_users(NULL, message) == OK;
+    struct load *load = context;
+    host_auth_read_file(&load->file);
 }
 
-void host_auth_reload(const struct config *fresh)
+static void load_done(void *context)
+{
+    struct load *load = context;
+    if (load->is_overdue) auth.is_load_overdue = false;
+    close_file(&load->file);
+    mem_free(load);
+}
+
+/* ACL LOAD may be part of a transaction, which cannot be suspended. So the event loop waits, but only briefly. */
+static bool load_users(void *context, char *message)
+{
+    const struct host_net *net = context;
+    struct load *load = mem_zero(sizeof *load);
+    load->work = (struct host_work){
+        .name = "ACL LOAD", .run = run_load, .done = load_done, .context = load};
+    host_auth_prepare_file(&load->file);
+
+    if (auth.is_load_overdue || !host_work_start(&load->work, net->loop)) {
+        mem_free(load);
+    } else if (host_work_wait(&load->work, LOAD_WAIT_MS)) {
+        return apply_file(&load->file, NULL, message) == OK;
+    } else {
+        load->is_overdue = auth.is_load_overdue = true;
+    }
+    (void)err_say(ERR_AGAIN, message,
+                  "aclfile could not be read within %u ms, so the users are unchanged: retry, or "
+                  "send SIGHUP, which reads it in the background",
+                  LOAD_WAIT_MS);
+    return false;
+}
+
+void host_auth_reload(const struct config *fresh, struct host_auth_file *file)
 {
     char message[ERR_MESSAGE_SIZE];
     struct config *config = auth.config;
@@ -136,9 +202,8 @@ void host_auth_reload(const struct config *fresh)
         memcpy(config->acl_file, fresh->acl_file, sizeof config->acl_file);
         protect_secret_options(config);
     }
-    if (config->audit[0] != 0 && host_audit_log_open(config->audit, message) != OK)
-        host_log_line(3, "audit_failed", message);
-    const enum err err = read_users(NULL, message);
+    const enum err err = apply_file(file, NULL, message);
+    close_file(file);
     if (err != OK) host_log_printf(3, "users_refused", "%s; the users are unchanged", message);
     audit_log_command(auth.core, NULL, "config", &cause, 1,
                       slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));

@@ -7,6 +7,7 @@
 #define KV_SERVER_HOST_HOST_AUTH_H
 
 #include "node/server/core.h"
+#include "node/server/host/host_options.h"
 
 /* Gives a copy of the command line, and blanks the passwords in the original, which other processes can read. */
 char **host_auth_mask_secrets(int argc, char **argv);
@@ -21,8 +22,20 @@ enum err host_auth_listen(uint32_t public_listeners, char *message);
 void host_auth_bind(struct net *net);
 /* Call after @core has started. Keeps @core. Returns ERR_INVALID as above, or ERR_IO. */
 enum err host_auth_start(struct core *core, struct disk *disk, char *message);
-/* Handles SIGHUP: reloads the users defined by options and reopens the audit log. @fresh is NULL if the options are
+
+/* One read of aclfile. */
+struct host_auth_file {
+    char path[sizeof((struct config *)0)->acl_file];
+    uint64_t number; /* Orders the reads, so that a slow one does not undo a later one. */
+    struct buf text;
+    enum err err;
+    char reason[HOST_OPTIONS_MESSAGE_SIZE];
+};
+/* The first function runs on the main thread, and the second on any. */
+void host_auth_prepare_file(struct host_auth_file *file);
+void host_auth_read_file(struct host_auth_file *file);
+/* Handles SIGHUP: reloads the users defined by options. Takes the text of @file. @fresh is NULL if the options are
  * unchanged. */
-void host_auth_reload(const struct config *fresh);
+void host_auth_reload(const struct config *fresh, struct host_auth_file *file);
 
 #endif

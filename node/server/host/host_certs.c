@@ -18,7 +18,7 @@ static bool is_on(const struct host_certs_side *side)
     return side->files.paths[HOST_TRUST_CERT][0] != 0;
 }
 
-/* ---- on a pool thread ----------------------------------------------------------------------------------- */
+/* ---- on the polling thread ------------------------------------------------------------------------------ */
 
 static uint64_t stamp_of(const struct host_trust_files *files)
 {
@@ -48,9 +48,9 @@ static void reload_side(struct host_certs_side *side)
     host_trust_close(fresh);
 }
 
-static void on_poll(uv_work_t *poll)
+static void on_poll(void *context)
 {
-    struct host_certs *certs = poll->data;
+    struct host_certs *certs = context;
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         struct host_certs_side *side = &certs->sides[i];
         if (!is_on(side)) continue;
@@ -61,7 +61,6 @@ static void on_poll(uv_work_t *poll)
         if (!is_due && !certs->is_forced) continue;
         side->tried = stamp;
         reload_side(side);
-        OPENSSL_thread_stop(); /* libuv's threads exit after OpenSSL has shut down */
     }
 }
 
@@ -133,11 +132,9 @@ static void publish_status(const struct host_certs *certs, uint32_t at)
 
 static void on_timer(uv_timer_t *timer);
 
-static void poll_done(uv_work_t *poll, int status)
+static void poll_done(void *context)
 {
-    struct host_certs *certs = poll->data;
-    (void)status;
-    certs->is_polling = false;
+    struct host_certs *certs = context;
     if (certs->stats == NULL) return;
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         struct host_certs_side *side = &certs->sides[i];
@@ -160,11 +157,12 @@ static void on_timer(uv_timer_t *timer)
 {
     struct host_certs *certs = timer->data;
     if (!is_on(&certs->sides[CORE_SIDE_CLIENTS]) && !is_on(&certs->sides[CORE_SIDE_PEERS])) return;
-    certs->is_polling = true;
     certs->is_forced = certs->is_reload_requested;
     certs->is_reload_requested = false;
     certs->poll_count++;
-    CHECK(uv_queue_work(timer->loop, &certs->poll, on_poll, poll_done) == 0);
+    if (host_work_start(&certs->poll, timer->loop)) return;
+    certs->is_reload_requested = certs->is_forced;
+    (void)uv_timer_start(timer, on_timer, HOST_CERTS_POLL_MS, 0);
 }
 
 enum err host_certs_open(struct host_certs *certs, const struct config *config, char *message)
@@ -192,7 +190,8 @@ void host_certs_start(struct host_certs *certs, uv_loop_t *loop, struct core_tls
     certs->stats = stats;
     CHECK(uv_timer_init(loop, &certs->timer) == 0);
     certs->timer.data = certs;
-    certs->poll.data = certs;
+    certs->poll = (struct host_work){
+        .name = "certificates", .run = on_poll, .done = poll_done, .context = certs};
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) publish_status(certs, i);
     on_timer(&certs->timer);
 }
@@ -214,7 +213,7 @@ void host_certs_adopt(struct host_certs *certs, struct host_trust *trust)
 void host_certs_reload(struct host_certs *certs)
 {
     certs->is_reload_requested = true;
-    if (!certs->is_polling) (void)uv_timer_start(&certs->timer, on_timer, 0, 0);
+    if (!certs->poll.is_pending) (void)uv_timer_start(&certs->timer, on_timer, 0, 0);
 }
 
 void host_certs_stop(struct host_certs *certs)

@@ -2,7 +2,7 @@
  *
  * Each path is polled every HOST_CERTS_POLL_MS, following symbolic links. Polling works on every file system and
  * with every way of replacing a file. Files are read only when two polls find them unchanged, because the
- * certificate and the key are not written atomically. Polling and reading run on libuv's thread pool. The files of
+ * certificate and the key are not written atomically. Polling and reading run off the event loop. The files of
  * one side (clients or peers) are adopted together or not at all. */
 #ifndef KV_SERVER_HOST_HOST_CERTS_H
 #define KV_SERVER_HOST_HOST_CERTS_H
@@ -11,6 +11,7 @@
 
 #include "node/server/core.h"
 #include "node/server/host/host_trust.h"
+#include "node/server/host/host_work.h"
 
 #define HOST_CERTS_POLL_MS 500u
 #define HOST_CERTS_WARN_DAYS 30u
@@ -18,7 +19,7 @@
 struct host_certs_side {
     struct host_trust_files files;
     struct host_trust trust; /* in use; all zero: this side has no TLS */
-    /* The remaining fields belong to the pool thread during a poll. */
+    /* The remaining fields belong to the polling thread during a poll. */
     /* Hashes of the files' times and sizes at the last poll (seen) and the last read (tried). */
     uint64_t seen, tried;
     struct host_trust fresh;           /* files loaded by the current poll */
@@ -30,9 +31,8 @@ struct host_certs {
     struct core_tls *stats; /* NULL before start and after stop */
     uint64_t taken_count;   /* incremented for new files, which may revoke open connections */
     uv_timer_t timer;
-    uv_work_t poll;
+    struct host_work poll;
     uint64_t poll_count;
-    bool is_polling;
     bool is_forced;           /* the current poll reads the files even if unchanged */
     bool is_reload_requested; /* the next poll reads the files even if unchanged */
 };

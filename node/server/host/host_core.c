@@ -178,6 +178,7 @@ static void measure(struct host_core *host, uint64_t due_ms)
                                             : host->measured_ns)) /
                              1000000;
     host->measured_ns = now_ns;
+    host_watchdog_note_progress();
     const uint64_t busy_us = host_process_busy_ns() / 1000;
     if (busy_us == 0) return;
     const uint64_t spent_us = busy_us - host->busy_us;
@@ -188,8 +189,7 @@ static void measure(struct host_core *host, uint64_t due_ms)
     host->net.net.polled_us += polled_us;
     if (host->busy_us != 0) core_note_busy(host->core, worked_us);
     if (host->busy_us != 0 && turn_ms > busy_ms) {
-        core_note_blocked(host->core, turn_ms - busy_ms,
-                          atomic_exchange(&host->disk.watch.has_held_loop, false));
+        core_note_blocked(host->core, turn_ms - busy_ms, host_watchdog_take_disk_stall());
     }
     host->busy_us = busy_us;
 }
@@ -271,6 +271,7 @@ int host_core_init(struct host_core *host, uint8_t id, struct config *config,
     host_hash_start(&host->net.hash, &host->loop);
     host_auth_bind(&host->net.net);
     CHECK(uv_timer_init(&host->loop, &host->timer) == 0);
+    CHECK(uv_timer_init(&host->loop, &host->watchdog_timer) == 0);
     CHECK(uv_check_init(&host->loop, &host->check) == 0);
     CHECK(uv_idle_init(&host->loop, &host->idle) == 0);
     CHECK(uv_prepare_init(&host->loop, &host->prepare) == 0);
@@ -304,12 +305,10 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
     if (host->net.shard == 0) {
         host_maps_allow(&disk->maps, &host->loop, host->config->map_size);
         shared->map_size_max = disk->maps.size_max;
-        shared->watchdog = &disk->watch;
         shared->keyring = disk->disk.keyring;
     } else {
         disk->maps.loop = &host->loop;
         disk->maps.size_max = shared->map_size_max;
-        disk->watch.parent = shared->watchdog;
     }
     if (host_disk_start(disk, &host->loop, host->config->prezero) == OK) return OK;
     *exit_code = EXIT_BAD_CONFIG;
@@ -335,9 +334,11 @@ enum err host_core_start(struct host_core *host, const struct net_shard *shard, 
     follow_budgets(host);
     host->core = core_create(host->config, &host->disk.disk, &host->net.net, host_process_random());
     const uint64_t now = read_clocks(&host->loop, &wall);
+    const enum host_activity before = host_watchdog_set(HOST_LOADING);
     const enum err err = shard == NULL
                              ? core_start(host->core, now, wall, message, exit_code)
                              : core_start_shard(host->core, shard, now, wall, message, exit_code);
+    host_watchdog_set(before);
     if (err != OK || !host->core->shard->is_sharded) return err;
     defragment(core_store(host->core));
     if (host->mailbox != NULL) report_usage(host);
@@ -352,7 +353,7 @@ void host_core_run(struct host_core *host)
     if (host->net.shard == 0 && host->shared->keyring != NULL)
         host_keys_start(&host->keys, &host->loop, host->config, &host->disk);
     arm(host, uv_now(&host->loop));
-    (void)uv_run(&host->loop, UV_RUN_DEFAULT);
+    host_watchdog_run_loop(&host->loop, &host->watchdog_timer);
 }
 
 void host_core_stop(struct host_core *host)
@@ -368,6 +369,7 @@ void host_core_stop(struct host_core *host)
     uv_close((uv_handle_t *)&host->prepare, NULL);
     uv_close((uv_handle_t *)&host->check, NULL);
     uv_close((uv_handle_t *)&host->timer, NULL);
+    uv_close((uv_handle_t *)&host->watchdog_timer, NULL);
     uv_close((uv_handle_t *)&host->idle, NULL);
 }
 

@@ -32,6 +32,7 @@ struct host_core {
     uv_prepare_t prepare;
     uv_check_t check;
     uv_timer_t timer;
+    uv_timer_t watchdog_timer;
     uv_idle_t idle;       /* Active while the next iteration is due at once. */
     uint64_t armed_ms;    /* When the timer fires; UINT64_MAX: it is stopped. */
     uint64_t due_ms;      /* The deadline of the next iteration. */

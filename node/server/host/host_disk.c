@@ -157,25 +157,19 @@ static enum err rename_new(const struct host_disk *disk, const char *temporary, 
     return result_of(renameat(disk->folder, temporary, disk->folder, name));
 }
 
-/* ---- the loop's own calls ---------------------------------------------------------------------------------- */
-
-/* NULL: it is the thread of a lane, which is watched by host_lanes.c or not at all. */
-static struct host_disk *begin_call(struct host_disk *disk, const char *what)
+static bool begin_call(const struct host_disk *disk, const char *what)
 {
-    const uv_thread_t self = uv_thread_self();
-    if (!uv_thread_equal(&self, &disk->loop_thread)) return NULL;
-    host_watchdog_begin(&disk->watch, HOST_WATCHDOG_LOOP, what);
-    return disk;
+    return host_watchdog_begin_disk(disk->path, what);
 }
 
-static void end_call(struct host_disk **disk)
+static void end_call(const bool *is_outermost)
 {
-    if (*disk != NULL) host_watchdog_end(&(*disk)->watch, HOST_WATCHDOG_LOOP);
+    if (*is_outermost) host_watchdog_end_disk();
 }
 
-/* Whatever the loop calls is watched until the function returns. */
+/* The call is under the watchdog until the function returns. */
 #define WATCHED(disk, what)                                                                        \
-    __attribute__((cleanup(end_call), unused)) struct host_disk *watched = begin_call(disk, what)
+    __attribute__((cleanup(end_call), unused)) const bool watched = begin_call(disk, what)
 
 /* ---- the interface -------------------------------------------------------------------------------------- */
 
@@ -565,6 +559,8 @@ static enum err without_handles(enum err err)
 
 static enum err run_in_lane(void *context, struct disk_op *op)
 {
+    const char *what = op->kind == DISK_READ ? "a read" : "a background operation";
+    WATCHED(context, op->lane == DISK_LANE_LOG ? "a write of the log" : what);
     return without_handles(run_op(context, op));
 }
 
@@ -582,6 +578,7 @@ static void disk_submit(void *context, struct disk_op *op)
 static void disk_wait(void *context, struct disk_op *op)
 {
     struct host_disk *disk = context;
+    WATCHED(disk, "an operation that blocks the main thread");
     host_lanes_wait(&disk->lanes, op);
 }
 
@@ -641,7 +638,6 @@ static void init(struct host_disk *disk, const char *path, int folder, int lock)
             },
     };
     disk->path = path;
-    disk->loop_thread = uv_thread_self();
     disk->folder = folder;
     disk->lock = lock;
     host_files_init(&disk->files, disk->folder, HOST_DISK_OPEN_MAX);
@@ -710,20 +706,18 @@ enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero)
     CHECK(!disk->is_running);
     sweep(disk);
     disk->disk.io = "thread";
-    if (!host_lanes_start(&disk->lanes, loop, &disk->watch, run_in_lane, disk)) return ERR_IO;
+    if (!host_lanes_start(&disk->lanes, loop, run_in_lane, disk)) return ERR_IO;
     host_append_init(&disk->append, prezero && host_append_should_prezero(disk->folder));
     disk->is_running = true;
-    return host_watchdog_start(&disk->watch, disk->path) ? OK : ERR_IO;
+    return OK;
 }
 
 void host_disk_close(struct host_disk *disk)
 {
     if (disk->is_running) host_lanes_stop(&disk->lanes);
     disk->is_running = false;
-    host_watchdog_begin(&disk->watch, HOST_WATCHDOG_LOOP, "the unmapping of data files");
+    WATCHED(disk, "the closing of data files");
     host_maps_close(&disk->maps);
-    host_watchdog_end(&disk->watch, HOST_WATCHDOG_LOOP);
-    host_watchdog_stop(&disk->watch); /* The last operations may hang as well. */
     host_files_destroy(&disk->files);
     encrypted_disk_unwrap(&disk->disk);
     keyring_close(&disk->keyring);

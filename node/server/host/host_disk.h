@@ -35,12 +35,10 @@ struct host_disk {
     struct host_maps maps;   /* of those, for read_now */
     bool is_running;         /* the threads exist */
     _Atomic bool is_sparse_warned; /* the file system cannot reserve space: said once */
-    uv_thread_t loop_thread;       /* the one that opened it */
     /* A shard that releases its reserve claims that space for a moment, or another shard's retry would take it. */
     _Atomic uint64_t claim_ms; /* when this disk's claim ends */
     _Atomic uint64_t
         *shared_claim_ms; /* when the latest claim of any shard ends; NULL: not shared */
-    struct host_watchdog watch;
     struct host_lanes lanes;
     struct host_append append;
 };

@@ -3,6 +3,7 @@
 #include <sodium.h>
 #include <sys/resource.h>
 
+#include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
 
 #define NICE_INCREMENT 10
@@ -21,11 +22,13 @@ static void work(void *argument)
         struct password_work *job = pool->first;
         pool->first = job->next;
         uv_mutex_unlock(&pool->mutex);
+        host_watchdog_set(HOST_BACKGROUND);
         job->has_failed = crypto_pwhash(job->hash, sizeof job->hash, (const char *)job->plain,
                                         job->size, job->salt, PASSWORD_HASH_PASSES,
                                         (size_t)PASSWORD_HASH_KIB * 1024,
                                         crypto_pwhash_ALG_ARGON2ID13) != 0;
         sodium_memzero(job->plain, job->size);
+        host_watchdog_set(HOST_IDLE);
         uv_mutex_lock(&pool->mutex);
         job->next = pool->computed;
         pool->computed = job;
@@ -56,7 +59,8 @@ void host_hash_start(struct host_hash *pool, uv_loop_t *loop)
 void host_hash_submit(struct host_hash *pool, struct password_work *job)
 {
     if (pool->thread_count < HOST_HASH_THREADS &&
-        uv_thread_create(&pool->threads[pool->thread_count], work, pool) == 0)
+        host_thread_create(&pool->threads[pool->thread_count], "password hashing",
+                           HOST_THREAD_STACK_SIZE, work, pool) == 0)
         pool->thread_count++;
     if (pool->thread_count == 0) {
         sodium_memzero(job->plain, job->size);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "node/server/host/host_net.h"
+#include "node/server/host/host_thread.h"
 #include "node/server/host/host_tsan.h"
 #include "node/session/preparse.h"
 #include "storage/base/check.h"
@@ -284,6 +285,7 @@ static void stop_loop(struct host_io_thread *thread)
     (void)uv_poll_stop(&thread->wakeup.poll);
     uv_close((uv_handle_t *)&thread->prepare, NULL);
     uv_close((uv_handle_t *)&thread->check, NULL);
+    uv_close((uv_handle_t *)&thread->watchdog_timer, NULL);
     uv_close((uv_handle_t *)&thread->idle, NULL);
 }
 
@@ -349,7 +351,7 @@ static void work(void *argument)
 {
     struct host_io_thread *thread = argument;
     (void)prctl(PR_SET_NAME, "kvnode-io"); /* For top -H and debuggers. */
-    (void)uv_run(&thread->loop, UV_RUN_DEFAULT);
+    host_watchdog_run_loop(&thread->loop, &thread->watchdog_timer);
     host_socket_leave_thread();
 }
 
@@ -378,6 +380,7 @@ int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wake
         return code;
     }
     CHECK(uv_prepare_init(&thread->loop, &thread->prepare) == 0);
+    CHECK(uv_timer_init(&thread->loop, &thread->watchdog_timer) == 0);
     CHECK(uv_check_init(&thread->loop, &thread->check) == 0);
     CHECK(uv_idle_init(&thread->loop, &thread->idle) == 0);
     thread->prepare.data = thread->check.data = thread;
@@ -389,7 +392,7 @@ int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wake
     list_init(&thread->stalled);
     thread->read_buffer = mem_alloc(HOST_READ_CLIENT_SIZE);
     resp_parser_init(&thread->parser);
-    code = uv_thread_create(&thread->thread, work, thread);
+    code = host_thread_create(&thread->thread, "I/O", HOST_THREAD_STACK_SIZE, work, thread);
     if (code == 0) return 0;
     stop_loop(thread);
     release(thread);

@@ -61,6 +61,7 @@ struct host_io_thread {
     /* The remaining fields belong to the I/O thread. */
     uv_loop_t loop;
     struct host_wakeup wakeup;
+    uv_timer_t watchdog_timer;
     uv_prepare_t prepare;
     uv_check_t check;
     uv_idle_t idle; /* active while messages are pending */

@@ -411,7 +411,9 @@ static void run_thread(void *argument)
     struct key_poller *poller = argument;
     bool is_abandoned = false;
     for (bool is_last = false; !is_last;) {
+        host_watchdog_set(HOST_IDLE);
         uv_sem_wait(&poller->wakeup);
+        host_watchdog_set(HOST_OPTIONAL);
         while (uv_sem_trywait(&poller->wakeup) == 0) continue;
         is_last = poller->is_stopping;
         const bool is_requested = atomic_exchange(&poller->is_requested, false) || is_last;
@@ -471,8 +473,8 @@ void host_keys_start(struct host_keys *keys, uv_loop_t *loop, const struct confi
     warn_of_weak_key(poller);
 
     poller->has_thread = true;
-    const int code = host_thread_create(&keys->thread, HOST_THREAD_DISK_STACK_SIZE, run_thread,
-                                        poller);
+    const int code = host_thread_create(&keys->thread, "key file", HOST_THREAD_DISK_STACK_SIZE,
+                                        run_thread, poller);
     if (code != 0)
         fatal(EXIT_BAD_CONFIG, "cannot start the thread that reads encryption-key-file: %s",
               uv_strerror(code));

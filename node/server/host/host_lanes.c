@@ -62,7 +62,7 @@ static void lane_main(void *argument)
 {
     struct host_lane *lane = argument;
     struct host_lanes *lanes = lane->owner;
-    const bool is_log = lane == &lanes->list[DISK_LANE_LOG];
+    const bool serves = lane == &lanes->list[DISK_LANE_LOG] || lane == &lanes->list[DISK_LANE_READ];
     if (lane == &lanes->list[DISK_LANE_BULK]) lower_io_priority();
     for (;;) {
         sleep_on(&lane->work);
@@ -70,11 +70,11 @@ static void lane_main(void *argument)
         struct disk_op *op = host_lanes_dequeue(&lane->queued);
         (void)pthread_mutex_unlock(&lane->mutex);
         if (op == NULL) return; /* the lane is stopping */
-        if (is_log) host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOG, "a write of the log");
+        host_watchdog_set(serves ? HOST_SERVING : HOST_BACKGROUND);
         const uint64_t started_ns = uv_hrtime();
         op->result = lanes->run(lanes->context, op);
         op->elapsed_us = (uv_hrtime() - started_ns) / 1000;
-        if (is_log) host_watchdog_end(lanes->watch, HOST_WATCHDOG_LOG);
+        host_watchdog_set(HOST_IDLE);
         lane_complete(lane, op);
     }
 }
@@ -83,7 +83,7 @@ static void lane_main(void *argument)
 
 static bool lane_grow(struct host_lane *lane)
 {
-    const int code = host_thread_create(&lane->threads[lane->thread_count],
+    const int code = host_thread_create(&lane->threads[lane->thread_count], "disk",
                                         HOST_THREAD_DISK_STACK_SIZE, lane_main, lane);
     if (code == 0) lane->thread_count++;
     if (code != 0) errno = -code;
@@ -135,10 +135,8 @@ void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op)
         lane->is_awaited = is_awaited;
         (void)pthread_mutex_unlock(&lane->mutex);
         if (!is_awaited) continue;
-        host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOOP,
-                            "an operation that blocks the main thread");
         sleep_on(&lane->ready);
-        host_watchdog_end(lanes->watch, HOST_WATCHDOG_LOOP);
+        host_watchdog_note_progress(); /* Many operations may precede the awaited one. */
     }
 }
 
@@ -164,10 +162,10 @@ static void on_wakeup(uv_poll_t *poll, int status, int events)
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) (void)lane_report(&lanes->list[i], NULL);
 }
 
-bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_watchdog *watch,
+bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
                       enum err (*run)(void *context, struct disk_op *op), void *context)
 {
-    *lanes = (struct host_lanes){.run = run, .context = context, .watch = watch};
+    *lanes = (struct host_lanes){.run = run, .context = context};
     lanes->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (lanes->wakeup < 0) return false;
     if (uv_poll_init(loop, &lanes->poll, lanes->wakeup) != 0) {

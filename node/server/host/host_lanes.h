@@ -17,7 +17,6 @@
 
 #include <uv.h>
 
-#include "node/server/host/host_watchdog.h"
 #include "storage/disk.h"
 
 #define HOST_LANE_READERS 4u
@@ -43,15 +42,14 @@ struct host_lane {
 struct host_lanes {
     enum err (*run)(void *context, struct disk_op *op); /* runs on a lane's thread */
     void *context;
-    struct host_watchdog *watch;
     int wakeup;                /* eventfd that signals completions */
     _Atomic bool is_signalled; /* a wakeup is pending, so no other is needed */
     uv_poll_t poll;
     struct host_lane list[DISK_LANE_COUNT];
 };
 
-/* Keeps @watch, which monitors the log lane and the main thread's waits. False: see errno; the process must exit. */
-bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_watchdog *watch,
+/* False: see errno; the process must exit. */
+bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
                       enum err (*run)(void *context, struct disk_op *op), void *context);
 /* Implement submit() and wait() of struct disk. */
 void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op);

@@ -19,8 +19,10 @@
 #include "node/server/host/host_memory.h"
 #include "node/server/host/host_process.h"
 #include "node/server/host/host_redis.h"
+#include "node/server/host/host_reload.h"
 #include "node/server/host/host_shards.h"
 #include "node/server/host/host_signal.h"
+#include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -38,6 +40,8 @@ struct host {
     struct host_shards shards;
     struct host_io_threads io_threads;
     struct host_http http;
+    struct host_reload reload;
+    struct host_work log_rotation;
     uv_timer_t log_timer;
     uv_signal_t signals[3];
     bool is_stopping; /* by a signal or SHUTDOWN */
@@ -188,46 +192,19 @@ static void on_stop(uv_signal_t *handle, int number)
     begin_stop(host);
 }
 
-/* Says which options have changed and are not in force. The members are in the data directory. */
-static void say_reloaded(const struct host *host, const struct config *fresh)
-{
-    struct buf names = {0};
-    config_waiting(host->given, fresh, &names);
-    if (names.size == 0) {
-        host_log_line(1, "options_read", "options read again: all are in effect");
-    } else {
-        host_log_printf(1, "options_read",
-                        "options read again; these changes require a restart: %.*s",
-                        (int)names.size, (const char *)names.data);
-    }
-    buf_close(&names);
-}
-
 static void on_reload(uv_signal_t *handle, int number)
 {
     struct host *host = handle->data;
-    char message[HOST_OPTIONS_MESSAGE_SIZE];
-    struct config *fresh = mem_alloc(sizeof *fresh);
     (void)number;
     host_certs_reload(&host->first.certs);
-    if (host->options->redis != NULL) {
-        host_auth_reload(NULL); /* Like Redis, the node reads redis.conf only once. */
-    } else if (host_options_load(host->options, fresh, message) == OK) {
-        core_reload(host->first.core, fresh);
-        host_auth_reload(fresh);
-        memcpy(host->given->requirepass, fresh->requirepass, sizeof fresh->requirepass);
-        memcpy(host->given->acl_file, fresh->acl_file, sizeof fresh->acl_file);
-        say_reloaded(host, fresh);
-    } else {
-        host_log_printf(2, "options_refused", "options not read again: %s", message);
-        host_auth_reload(NULL);
-    }
-    mem_free(fresh);
+    host_reload_request(&host->reload);
 }
 
 static void start_signals(struct host *host)
 {
     const int numbers[3] = {SIGTERM, SIGINT, SIGHUP};
+    host->reload = (struct host_reload){
+        .first = &host->first, .options = *host->options, .given = host->given};
     for (uint32_t i = 0; i < 3; i++) {
         uv_signal_t *handle = &host->signals[i];
         CHECK(uv_signal_init(&host->first.loop, handle) == 0);
@@ -419,10 +396,20 @@ static void log_listeners(const struct config *config)
     buf_close(&text);
 }
 
+static void follow_log(void *daemon)
+{
+    host_daemon_follow_log(daemon);
+}
+
 static void on_log_timer(uv_timer_t *timer)
 {
-    const struct host_redis *redis = timer->data;
-    if (redis != NULL) host_daemon_follow_log(&redis->daemon);
+    struct host *host = timer->data;
+    struct host_redis *redis = host->options->redis;
+    if (redis != NULL && redis->daemon.logfile[0] != 0 && !host->log_rotation.is_pending) {
+        host->log_rotation = (struct host_work){
+            .name = "log rotation", .run = follow_log, .context = &redis->daemon};
+        (void)host_work_start(&host->log_rotation, timer->loop); /* The timer repeats. */
+    }
     host_log_report_suppressed();
 }
 
@@ -447,7 +434,7 @@ static void serve(struct host *host)
     host_signal_end();
     log_listeners(host->config);
     CHECK(uv_timer_init(&host->first.loop, &host->log_timer) == 0);
-    host->log_timer.data = host->options->redis;
+    host->log_timer.data = host;
     CHECK(uv_timer_start(&host->log_timer, on_log_timer, HOST_LOG_REPORT_MS, HOST_LOG_REPORT_MS) ==
           0);
     share_files(host);
@@ -468,11 +455,11 @@ static void stop(struct host *host)
     uv_close((uv_handle_t *)&host->log_timer, NULL);
     const bool has_threads = !host_shards_close(&host->shards);
     if (is_removed) host_join_leave(&host->first.disk.disk, host->config->name);
-    if (!has_threads) host_disk_close(&host->first.disk); /* It holds the lock and the watchdog. */
+    if (!has_threads) host_disk_close(&host->first.disk); /* It holds the lock. */
     if (!has_threads && host->options->redis != NULL) host_redis_stop(host->options->redis);
     for (uint32_t i = 0; i < 3; i++) uv_close((uv_handle_t *)&host->signals[i], NULL);
-    if (has_threads || host->first.net.peers.lookup_count > 0) {
-        /* libuv would wait for the look-up of a name at exit, and that can take long. */
+    if (has_threads || host_work_count() > 0) {
+        /* A name lookup or the read of a file may take long. */
         host_log_line(1, "stopped", "stopped");
         _exit(0);
     }
@@ -487,6 +474,9 @@ int host_loop_run(struct host_options *options, struct config *config)
     bool is_over = false;
     (void)umask(077);
     host_memory_start(config);
+    host_thread_adopt_main();
+    if (!host_watchdog_start(HOST_WATCHDOG_LIMIT_MS))
+        return fail_start(options, EXIT_BAD_CONFIG, HOST_WATCHDOG_FAILED_TEXT);
     if (host_auth_check(config, message) != OK)
         return fail_start(options, EXIT_BAD_CONFIG, message);
     const int code = host_join_run(config, host_process_random(), &is_over, message);

@@ -64,11 +64,12 @@ static void unmap(struct host_maps_range *range)
     mem_free(range);
 }
 
-static void *thread_main(void *argument)
+static void thread_main(void *argument)
 {
     struct host_maps *maps = argument;
     (void)pthread_mutex_lock(&maps->mutex);
     while (maps->retired != NULL || !maps->is_stopping) {
+        host_watchdog_set(HOST_BACKGROUND);
         if (maps->retired != NULL) {
             /* Unmap first, because a deleted file keeps its disk space while it is mapped. */
             struct host_maps_range *range = maps->retired;
@@ -85,11 +86,11 @@ static void *thread_main(void *argument)
             (void)madvise(request.bytes, (size_t)request.size, MADV_WILLNEED);
             (void)pthread_mutex_lock(&maps->mutex);
         } else {
+            host_watchdog_set(HOST_IDLE);
             (void)pthread_cond_wait(&maps->work, &maps->mutex);
         }
     }
     (void)pthread_mutex_unlock(&maps->mutex);
-    return NULL;
 }
 
 static void retire(struct host_maps *maps, struct host_map *map)
@@ -203,13 +204,10 @@ static void disable_mmap(struct host_maps *maps, const char *what, int code)
 static bool start(struct host_maps *maps)
 {
     if (maps->has_thread) return true;
-    pthread_attr_t attributes;
-    CHECK(pthread_attr_init(&attributes) == 0);
-    (void)pthread_attr_setstacksize(&attributes, HOST_THREAD_DISK_STACK_SIZE); /* Or the default. */
     const int code = catch_bus_errors()
-                         ? pthread_create(&maps->thread, &attributes, thread_main, maps)
+                         ? -host_thread_create(&maps->thread, "mapped files",
+                                               HOST_THREAD_DISK_STACK_SIZE, thread_main, maps)
                          : errno;
-    (void)pthread_attr_destroy(&attributes);
     if (code != 0) {
         disable_mmap(maps, "starting the thread for mapped files", code);
         return false;

@@ -144,10 +144,6 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
         net->listeners[i].owner = net;
     }
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_tls_accept_init(&net->tls_accepts[i], loop);
-    /* libuv looks names up on half of its threads, which it starts for the first name. With its usual four, two names
-     * that hang would keep us from dialling anybody else. */
-    STATIC_CHECK(2 * PEERS_MAX <= 32, "each peer has a thread for its name");
-    (void)setenv("UV_THREADPOOL_SIZE", "32", 0);
     host_peers_init(&net->peers, net, seed);
 }
 

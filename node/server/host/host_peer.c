@@ -10,6 +10,7 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_net.h"
 #include "node/server/host/host_socket.h"
+#include "node/server/host/host_work.h"
 #include "raft/preamble.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
@@ -26,8 +27,10 @@ struct host_dial {
 };
 
 struct host_resolve {
-    uv_getaddrinfo_t request;
-    struct host_peers *peers;
+    struct host_work work;
+    struct config_address address;
+    struct addrinfo *found;
+    int status;             /* of getaddrinfo() */
     struct host_peer *peer; /* NULL: nobody waits for it any more */
 };
 
@@ -55,9 +58,7 @@ static void drop_resolve(struct host_peer *peer)
 {
     struct host_resolve *gone = peer->resolve;
     peer->resolve = NULL;
-    if (gone == NULL) return;
-    gone->peer = NULL;
-    (void)uv_cancel((uv_req_t *)&gone->request); /* Its callback comes in any case. */
+    if (gone != NULL) gone->peer = NULL;
 }
 
 static void on_pause_over(uv_timer_t *timer)
@@ -316,18 +317,32 @@ static void take_found(struct host_peer *peer, const struct addrinfo *found)
     peer->found_at = 0;
 }
 
-static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
+static void run_resolve(void *context)
 {
-    struct host_resolve *resolve = request->data;
+    struct host_resolve *resolve = context;
+    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    char port[8];
+    (void)snprintf(port, sizeof port, "%u", (unsigned)resolve->address.port);
+    resolve->status = getaddrinfo(resolve->address.host, port, &hints, &resolve->found);
+}
+
+static const char *resolve_error(int status)
+{
+    if (status == EAI_NONAME) return uv_strerror(UV_EAI_NONAME);
+    return status == EAI_AGAIN ? uv_strerror(UV_EAI_AGAIN) : gai_strerror(status);
+}
+
+static void on_resolved(void *context)
+{
+    struct host_resolve *resolve = context;
     struct host_peer *peer = resolve->peer;
-    resolve->peers->lookup_count--;
     if (peer != NULL) {
         peer->resolve = NULL;
-        if (status != 0) note_missed(peer, uv_strerror(status));
-        take_found(peer, status == 0 ? found : NULL);
+        if (resolve->status != 0) note_missed(peer, resolve_error(resolve->status));
+        take_found(peer, resolve->status == 0 ? resolve->found : NULL);
         dial_next(peer);
     }
-    uv_freeaddrinfo(found);
+    if (resolve->status == 0) freeaddrinfo(resolve->found);
     mem_free(resolve);
 }
 
@@ -339,23 +354,20 @@ static void on_slow_look_up(uv_timer_t *timer)
 
 static void look_up(struct host_peer *peer, const struct config_address *address)
 {
-    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    char port[8];
-    struct host_resolve *resolve = mem_zero(sizeof *resolve);
-    resolve->peers = &peer->net->peers;
-    resolve->peer = peer;
-    resolve->request.data = resolve;
-    (void)snprintf(port, sizeof port, "%u", (unsigned)address->port);
-    const int code = uv_getaddrinfo(peer->net->loop, &resolve->request, on_resolved, address->host,
-                                    port, &hints);
-    if (code != 0) {
+    struct host_resolve *resolve = mem_alloc(sizeof *resolve);
+    *resolve = (struct host_resolve){.work = {.name = "name lookup",
+                                              .run = run_resolve,
+                                              .done = on_resolved,
+                                              .context = resolve},
+                                     .address = *address,
+                                     .peer = peer};
+    if (!host_work_start(&resolve->work, peer->net->loop)) {
         mem_free(resolve);
-        note_missed(peer, uv_strerror(code));
+        note_missed(peer, "no thread is available to look its name up");
         pause_then_dial(peer);
         return;
     }
     peer->resolve = resolve;
-    resolve->peers->lookup_count++;
     (void)uv_timer_start(&peer->timer, on_slow_look_up, HOST_DIAL_MS, 0);
 }
 

@@ -55,7 +55,6 @@ struct host_peers {
     struct host_peer *members[PEERS_MAX];
     uint32_t member_count;
     struct prng prng;
-    uint32_t lookup_count; /* under way, also of peers that are gone */
 };
 
 void host_peers_init(struct host_peers *peers, struct host_net *net, uint64_t seed);
@@ -67,7 +66,7 @@ uint64_t host_peers_send(struct host_peers *peers, uint64_t id, const uint8_t *d
 void host_peers_break(struct host_peers *peers, uint64_t id);
 /* Breaks the connections that are plain and must not be, or whose certificate is revoked. */
 void host_peers_judge(struct host_peers *peers);
-/* Closes every handle without telling the core. A look-up that cannot be cancelled stays in lookup_count. */
+/* Closes every handle without telling the core. Lookups stay pending (host_work.h). */
 void host_peers_close(struct host_peers *peers);
 
 #endif

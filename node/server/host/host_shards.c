@@ -46,6 +46,7 @@ static void thread_main(void *argument)
         host_shard_run(slot->shard);
         host_memory_trim(); /* Other threads do not reuse what the core has freed in its malloc arena. */
     } else {
+        host_watchdog_set(HOST_OPTIONAL);
         delete_folder(slot);
     }
     slot->is_done = true;
@@ -59,7 +60,8 @@ static bool launch(struct host_shards *shards, uint8_t id, struct host_shard *sh
     struct host_shards_slot *slot = &shards->slots[id];
     *slot = (struct host_shards_slot){
         .id = id, .data = shards->first->config->data, .shard = shard};
-    if (host_thread_create(&slot->thread, HOST_THREAD_CORE_STACK_SIZE, thread_main, slot) != 0) {
+    if (host_thread_create(&slot->thread, "shard", HOST_THREAD_CORE_STACK_SIZE, thread_main,
+                           slot) != 0) {
         slot->shard = NULL;
         return false;
     }
@@ -125,6 +127,7 @@ void host_shards_stop_one(struct host_shards *shards, uint8_t id, bool waits)
     send_mail(shards, id, HOST_MAIL_STOP, NULL);
     /* The core bounds each stage of its stop. */
     while (waits && slot->shard != NULL) {
+        host_watchdog_note_progress(); /* That thread is watched itself. */
         uv_sleep(CLOSE_STEP_MS);
         host_shards_tick(shards);
     }

@@ -10,8 +10,6 @@
 #include "node/server/host/host_loads.h"
 #include "node/server/host/host_mailbox.h"
 
-struct host_watchdog;
-
 /* What one core has added to the totals. */
 struct host_usage {
     uint64_t index_size;
@@ -20,11 +18,10 @@ struct host_usage {
 
 struct host_shared {
     /* Set before the second core starts. */
-    uint64_t map_size_max;          /* For the mapped files of all cores together. */
-    uint32_t data_files_max;        /* For the descriptors of idle data files, likewise. */
-    uint32_t poll_cpu_count;        /* CPUs that `busy-poll` may count on. */
-    struct host_watchdog *watchdog; /* Of core 0. Its thread watches all disks. */
-    const struct keyring *keyring;  /* Of core 0. NULL: the node is not encrypted. */
+    uint64_t map_size_max;         /* For the mapped files of all cores together. */
+    uint32_t data_files_max;       /* For the descriptors of idle data files, likewise. */
+    uint32_t poll_cpu_count;       /* CPUs that `busy-poll` may count on. */
+    const struct keyring *keyring; /* Of core 0. NULL: the node is not encrypted. */
 
     /* Written by the main thread. */
     _Atomic uint32_t other_count; /* Cores other than core 0. */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_thread.h"
 
 static struct {
     sigset_t blocked;
@@ -18,7 +19,7 @@ static struct {
     bool is_watched;
 } starting = {.signals = -1, .done = -1};
 
-static void *watch(void *unused)
+static void watch(void *unused)
 {
     struct pollfd files[] = {{.fd = starting.done, .events = POLLIN},
                              {.fd = starting.signals, .events = POLLIN}};
@@ -26,7 +27,7 @@ static void *watch(void *unused)
     for (;;) {
         if (poll(files, 2, -1) < 0) continue;
         /* A signal that arrived at the last moment stays pending for the event loop. */
-        if (files[0].revents != 0) return NULL;
+        if (files[0].revents != 0) return;
         if (files[1].revents == 0) continue;
         host_log_line(1, "stopped", "stopped by a signal during startup");
         _exit(0);
@@ -46,7 +47,8 @@ void host_signal_begin(void)
     starting.done = eventfd(0, EFD_CLOEXEC);
     /* Without the thread, signals stay pending until the event loop handles them. */
     starting.is_watched = starting.signals >= 0 && starting.done >= 0 &&
-                          pthread_create(&starting.thread, NULL, watch, NULL) == 0;
+                          host_thread_create(&starting.thread, "signals",
+                                             HOST_THREAD_DISK_STACK_SIZE, watch, NULL) == 0;
 }
 
 void host_signal_end(void)

@@ -8,6 +8,7 @@
 #include "node/server/host/host_redis.h"
 #include "node/server/host/host_rescue.h"
 #include "node/server/host/host_signal.h"
+#include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
 
 static int run_node(int argc, char **argv)
@@ -31,10 +32,18 @@ static int run_node(int argc, char **argv)
     return host_loop_run(&options, &config);
 }
 
+static int run_rescue(int argc, char **argv)
+{
+    host_thread_adopt_main();
+    if (host_watchdog_start(HOST_WATCHDOG_LIMIT_MS)) return host_rescue_run(argc, argv);
+    host_log_refusal(HOST_WATCHDOG_FAILED_TEXT);
+    return EXIT_BAD_CONFIG;
+}
+
 int main(int argc, char **argv)
 {
     const bool is_redis_server = argc > 0 && host_redis_wanted(argv[0]);
-    if (!is_redis_server && host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
+    if (!is_redis_server && host_rescue_wanted(argc, argv)) return run_rescue(argc, argv);
     const int code = is_redis_server ? host_redis_run(argc, argv) : run_node(argc, argv);
     /* A node that failed leaves at once: no destructor of a library may wait for a thread. */
     if (code != 0) _exit(code);

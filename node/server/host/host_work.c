@@ -1,0 +1,69 @@
+#include "node/server/host/host_work.h"
+
+#include <pthread.h>
+
+#include "node/server/host/host_thread.h"
+#include "storage/base/check.h"
+
+static _Thread_local uint32_t pending_count;
+/* Keeps a new thread from signalling a handle that is not initialized yet. */
+static pthread_mutex_t starting = PTHREAD_MUTEX_INITIALIZER;
+
+static void thread_main(void *argument)
+{
+    struct host_work *work = argument;
+    (void)pthread_mutex_lock(&starting);
+    (void)pthread_mutex_unlock(&starting);
+
+    host_watchdog_set(HOST_OPTIONAL);
+    work->run(work->context);
+    work->has_run = true;
+    CHECK(sem_post(&work->ended) == 0);
+    CHECK(uv_async_send(&work->async) == 0);
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    struct host_work *work = handle->data;
+    pending_count--;
+    work->is_pending = false;
+    if (work->done != NULL) work->done(work->context);
+}
+
+static void on_ended(uv_async_t *async)
+{
+    struct host_work *work = async->data;
+    CHECK(uv_thread_join(&work->thread) == 0);
+    CHECK(sem_destroy(&work->ended) == 0);
+    uv_close((uv_handle_t *)async, on_closed);
+}
+
+bool host_work_start(struct host_work *work, uv_loop_t *loop)
+{
+    CHECK(!work->is_pending);
+    if (pending_count == HOST_WORK_MAX) return false;
+
+    (void)pthread_mutex_lock(&starting);
+    if (host_thread_create(&work->thread, work->name, HOST_THREAD_STACK_SIZE, thread_main, work) ==
+        0) {
+        CHECK(sem_init(&work->ended, 0, 0) == 0);
+        CHECK(uv_async_init(loop, &work->async, on_ended) == 0);
+        work->async.data = work;
+        work->has_run = false;
+        work->is_pending = true;
+        pending_count++;
+    }
+    (void)pthread_mutex_unlock(&starting);
+    return work->is_pending;
+}
+
+bool host_work_wait(struct host_work *work, uint32_t timeout_ms)
+{
+    if (!work->has_run) host_thread_wait(&work->ended, timeout_ms);
+    return work->has_run;
+}
+
+uint32_t host_work_count(void)
+{
+    return pending_count;
+}
