@@ -105,8 +105,8 @@ endif()
 if(EXISTS ${PROJECT_SOURCE_DIR}/node/server/host/main.c)
   add_executable(kvnode node/server/host/main.c)
   target_link_libraries(kvnode PRIVATE kv_host)
-  # Names instead of addresses in the stack that a failed CHECK prints.
-  target_link_options(kvnode PRIVATE -rdynamic)
+  # Names instead of addresses in the stack of a crash report, and an ID that finds the debug symbols.
+  target_link_options(kvnode PRIVATE -rdynamic -Wl,--build-id)
   # Under this name it takes the options of Redis. The link is not in bin, where it could shadow an installed Redis.
   file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/libexec/flashkv)
   file(CREATE_LINK ../../bin/kvnode ${PROJECT_BINARY_DIR}/libexec/flashkv/redis-server SYMBOLIC)

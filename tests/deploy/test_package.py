@@ -88,6 +88,12 @@ class Packages(unittest.TestCase):
             {"flashkv", "flashkv-client", "libkvclient1", "libkvclient-dev"}, names
         )
 
+    def test_the_symbols_match_the_program(self):
+        (symbols,) = glob.glob(self.packages + "/flashkv-dbgsym_*.ddeb")
+        run("dpkg-deb", "-x", self.package("flashkv"), self.folder + "/unpacked")
+        build_id = run("readelf", "-n", self.folder + "/unpacked/usr/bin/kvnode").split("Build ID:")[1].split()[0]
+        self.assertIn(f"{build_id[:2]}/{build_id[2:]}.debug", run("dpkg-deb", "-c", symbols))
+
     def test_lintian_finds_no_error(self):
         if not shutil.which("lintian"):
             self.skipTest("lintian is not installed")
