@@ -301,6 +301,9 @@ class Tidy:
                 for call in re.finditer(r"(?<![\w.>])(\w+)\s*\(", line):
                     if call.group(1) in BANNED and call.group(1) not in allowed:
                         self.problem(path, number, "banned", f"{call.group(1)}() here: see Determinism in docs/internals/conventions.md")
+            if (folder == "node/server/host" and path != "node/server/host/host_thread.c"
+                    and re.search(r"\b(pthread_create|uv_thread_create\w*|uv_queue_work|uv_getaddrinfo)\s*\(", line)):
+                self.problem(path, number, "banned", "this thread would escape the watchdog: use host_thread.h or host_work.h")
             if re.search(r"(?<![\w.>])assert\s*\(", line):
                 self.problem(path, number, "assert", "assert() is banned, use CHECK")
             if (deterministic and path not in NAME_COMPARERS

@@ -179,6 +179,7 @@ static void put_guarantees(struct buf *out)
         "still work. | no |\n"
         "| `ABANDONED` | The client [closed its side](connections.md#abandoned-commands) of the "
         "connection while the command waited. | no |\n"
+        "| `CRASHED` | An identical request has [crashed a node](../operating/crashes.md). | no |\n"
         "| `EXECABORT` | A command could not be queued, so `EXEC` did nothing. | no |\n"
         "| `COMPACTED` | The requested revision is no longer retained. The error names the "
         "oldest retained revision. | no |\n"

@@ -27,7 +27,7 @@ static void note_failure(struct eval *eval, enum eval_failure failure, const cha
 
 static bool is_rejection(const char *text)
 {
-    static const char *const codes[] = {"NOSPACE ", "OOM ", "TOOBIG ", "TRYAGAIN "};
+    static const char *const codes[] = {"NOSPACE ", "CRASHED ", "OOM ", "TOOBIG ", "TRYAGAIN "};
     for (uint32_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
         if (strncmp(text, codes[i], strlen(codes[i])) == 0) return true;
     }

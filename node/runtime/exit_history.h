@@ -1,7 +1,7 @@
 /* exit_history.h - the latest runs of this node that did not end with a clean shutdown.
  *
  * The host reads them from the file `exits` before the first core starts. They do not change afterwards, so any thread
- * may read them. The file is an array of slots, which are overwritten in place:
+ * may read them. The file is an array of slots, one for each record:
  *
  *    0 u64 XXH3-64 of the rest of the slot   8 u8 version (1)   9 u8 enum exit_kind   10 u16 zero   12 u32 streak
  *   16 u64 sequence number   24 u64 time_ms   32 u64 restart_ms   40 poison   124 report, padded with zeros */
@@ -15,6 +15,7 @@
 #define EXIT_SLOT_SIZE 4096u
 #define EXIT_POISON_SIZE 84u
 #define EXIT_REPORT_SIZE (EXIT_SLOT_SIZE - 40u - EXIT_POISON_SIZE)
+#define EXIT_REPORT_CLIENT "client: " /* Begins the line of a report that a bundle leaves out. */
 
 enum exit_kind {
     EXIT_KIND_UNREPORTED, /* SIGKILL, a power loss, or a failure that is no bug, such as a disk error. */

@@ -349,6 +349,7 @@ static COLD void turn_repairing(struct core *core, char *message)
     core->tick_ms = core->now_ms + TICK_MS;
     core_tick_links(core);
     vitals_tick(core);
+    if ((core->filters & FILTER_POISON) != 0) poison_tick(core);
     doctor_tick(core);
 }
 
@@ -456,7 +457,7 @@ static void wake_waiting(struct core *core)
     if (core->kvlocks->count > 0) kvlock_turn(core);
     if (core->blocking->place_count > 0) blocking_turn(core);
     if (core->relay->seen_index != store_applied_index(core->shard->store)) relay_turn(core);
-    if (core->pause->until_ms != 0) cmd_pause_turn(core);
+    if ((core->filters & FILTER_PAUSE) != 0) cmd_pause_turn(core);
 }
 
 /* Executes the requests of clients and other nodes. Returns false if nothing was left for the log. */
@@ -610,7 +611,7 @@ FLATTEN uint64_t core_deadline(const struct core *core)
     if (core->kvlocks->count > 0) deadline = earlier(deadline, kvlock_deadline(core));
     if (core->member_reconcile->is_busy)
         deadline = earlier(deadline, member_reconcile_deadline(core));
-    if (core->pause->until_ms != 0) deadline = earlier(deadline, core->pause->until_ms);
+    if ((core->filters & FILTER_PAUSE) != 0) deadline = earlier(deadline, core->pause->until_ms);
     if (core->shard->id != 0 && is_idle_shard(core))
         return earlier(deadline, core->tick_ms + 2 * (uint64_t)IDLE_TICK_MS);
     const bool ticking = core->shard->id != 0 || core->sessions->count > 0 ||
@@ -767,6 +768,7 @@ void core_check(const struct core *core)
     shard_check(core->shard);
     follow_check(core);
     twopc_check(core);
+    poison_check(core);
 
     for (const struct list *at = core->sessions->all.next; at != &core->sessions->all;
          at = at->next) {

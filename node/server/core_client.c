@@ -518,6 +518,7 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
 {
     list_remove(&session->ready);
     session->is_parked = false;
+    core->serving = session;
     const uint64_t end = session_end(session);
     const bool is_timed = session->is_followed ||
                           (session_is_proxy(session) && session->work_ns == 0 &&
@@ -603,6 +604,7 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
         list_remove(&proxy->ready);
         list_append(&core->sessions->ready, &proxy->ready);
     }
+    core->serving = NULL;
     put_off(core, &work);
     regulate_large_inputs(core);
     core->shard->guess = NULL; /* Entries are applied next. */

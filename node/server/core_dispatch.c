@@ -646,6 +646,15 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     return core_defer(session, WAIT_ROUTING);
 }
 
+/* A command that has begun here is left to finish: it may have written, or sent a part of its reply. */
+static COLD bool is_poison(struct core *core, const struct session *session,
+                           const struct call *call)
+{
+    const struct head *head = &session->head;
+    if (head->task.job != NULL || head->query != NULL || head->lock != NULL) return false;
+    return poison_blocks(core, call->command, call->args, call->count);
+}
+
 static enum core_result dispatch(struct core *core, struct session *session,
                                  const struct call *call)
 {
@@ -685,9 +694,12 @@ static enum core_result dispatch(struct core *core, struct session *session,
         work_charge(&core->shard->work, steps / WORK_STEPS_PER_COMMAND);
         if (verdict.reason != DENIAL_NONE) return deny(core, session, call, verdict);
     }
-    if (core->pause->until_ms != 0 &&
-        cmd_pause_delays(core, session, command, call->args, call->count))
-        return core_defer(session, WAIT_CLIENT_PAUSE);
+    if (core->filters != 0) {
+        if ((core->filters & FILTER_PAUSE) != 0 &&
+            cmd_pause_delays(core, session, command, call->args, call->count))
+            return core_defer(session, WAIT_CLIENT_PAUSE);
+        if (is_poison(core, session, call)) return fail_txn(session, POISON_TEXT);
+    }
     return core->shard->is_sharded ? run_sharded(core, session, call, subcommand)
                                    : run_direct(core, session, call, subcommand);
 }

@@ -29,6 +29,7 @@
 #include "node/pubsub/tracking/tracking_remote.h"
 #include "node/replication/fanout.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/replication/forwarding/poison.h"
 #include "node/replication/forwarding/relay.h"
 #include "node/replication/leader.h"
 #include "node/replication/membership/member_check_collect.h"
@@ -84,6 +85,7 @@ struct call;
     MODULE(reach, reach)                                                                           \
     MODULE(plaintext_guard, plaintext_guard)                                                       \
     MODULE(pings, pings)                                                                           \
+    MODULE(poison, poison)                                                                         \
     MODULE(queries, queries)                                                                       \
     MODULE(feeds, feeds)                                                                           \
     MODULE(pubsub, pubsub)                                                                         \

@@ -190,6 +190,7 @@ enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *
         users_open(core->users, core->disk);
         if (core->users->version > 0 && core->net->keep_secret != NULL)
             core->net->keep_secret(core->net->context);
+        poison_start(core, now_ms, wall_ms);
         backups_init(core->backups, core->seed);
         *core->shard = (struct shard){.core = core,
                                       .id = core->shard->id,

@@ -1,4 +1,5 @@
 /* eval_nested.c - see eval_nested.h. */
+#include "node/replication/forwarding/poison.h"
 #include "node/transactions/eval_nested.h"
 
 #include <stdio.h>
@@ -80,7 +81,19 @@ void eval_part_run(struct eval *part)
     if (part->shard->ownership != NULL && part->write_set == NULL && !ownership_admits(part))
         return;
     if (!is_at_one_moment(part) || !shard_admits(part) || lock_blocks_scan(part)) return;
+
+    struct core *core = part->core;
+    if ((core->filters & FILTER_POISON) != 0 &&
+        poison_blocks(core, part->command, part->args, part->count)) {
+        eval_error(part, POISON_TEXT);
+        return;
+    }
+    /* A script in a transaction is blamed as a whole, and not the call that it happens to make. */
+    const struct eval *outer = core->serving_part;
+    if (outer == NULL) core->serving_part = part;
     task_call(part);
+    core->serving_part = outer;
+
     /* It saw a locked key as absent, and nothing may act on its reply. */
     if (jobs->roll_forward != NULL && jobs->is_hit) eval_defer(part, WAIT_LOCK);
 }

@@ -2,6 +2,7 @@
 
 #include <execinfo.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -67,8 +68,10 @@ _Noreturn void fatal(int code, const char *format, ...)
         text[size] = '\n';
         write_line(text, (size_t)size + 1);
     } else {
+        void *caller = __builtin_return_address(0);
+        const bool is_bug = code == EXIT_BUG;
         text[size] = 0;
-        last_words("fatal", text + strlen(FATAL_HEAD), NULL, 0);
+        last_words("fatal", text + strlen(FATAL_HEAD), is_bug ? &caller : NULL, is_bug);
     }
     _exit(code);
 }

@@ -44,7 +44,7 @@ REFUSED = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "MOVED", "NOSPACE", "OOM", "TOO
 
 # What a log must never hold.
 TROUBLE = ("ERROR: AddressSanitizer", "runtime error:", "kvnode: bug:", "kvctl: bug:", '"event":"bug"', "WARNING: ThreadSanitizer",
-           "ERROR: LeakSanitizer", "Segmentation fault")
+           "ERROR: LeakSanitizer", "Segmentation fault", "kvnode: crash:", '"event":"crash"')
 
 
 class ReplyError(Exception):

@@ -4,6 +4,7 @@
  * after every step (core_check), and a client that says PING on a fresh connection is answered at the end. */
 #include "node/monitoring/monitors.h"
 #include "node/replication/forwarding/forward.h"
+#include "node/replication/forwarding/poison.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/server/abandon.h"
 #include "node/server/core_inner.h"
@@ -51,6 +52,8 @@ static void take_frame(struct fixture *fixture, uint8_t type, struct slice body)
         err = reach_receive(fixture->core, &frame);
     } else if (type == WIRE_PING || type == WIRE_PONG) {
         err = take_ping(fixture->core, &frame);
+    } else if (type == WIRE_POISON) {
+        err = poison_receive(fixture->core, &frame);
     } else if (type == WIRE_ENCRYPTED) {
         err = plaintext_guard_receive(fixture->core, &frame);
     } else if (type == WIRE_FORWARD_CANCEL) {
@@ -179,9 +182,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             break;
         case 6:
             take_frame(&fixture,
-                       what & 128 ? WIRE_ENCRYPTED
-                       : what & 8 ? WIRE_REACH
-                                  : WIRE_READ_TELL,
+                       what & 128  ? WIRE_ENCRYPTED
+                       : what & 64 ? WIRE_POISON
+                       : what & 8  ? WIRE_REACH
+                                   : WIRE_READ_TELL,
                        bytes);
             break;
         default: fixture_run(&fixture, want);
@@ -189,6 +193,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         core_check(fixture.core);
     }
     fixture_run(&fixture, 10);
+    poison_clear(fixture.core);
     (void)fixture_say_as(&fixture, 7, "KV.SLOWLOG -1");
     CHECK(strcmp(fixture_ask(&fixture, 7, "PING\r\n", 6), "+PONG\r\n") == 0);
     fixture_close(&fixture);

@@ -1,36 +1,53 @@
 #!/usr/bin/env python3
 """Known issues of restarts, membership and diagnostics."""
 
-import signal
-
 from known import Case, expected_failure, happens, harness
 
-from harness import wait_until
-
-# Stands for any bug that a read can reach.
-CRASHING_REGEX = "#include <signal.h>\nvoid pcre2_compile_8(void) { raise(SIGSEGV); }"
+from bugs import infect, outcome, prepare, read
+from sharding import ShardedCluster
 
 
 class Crashes(Case):
-    def test_one_request_crashes_at_most_one_node(self):
-        cluster = self.cluster(3, start=False, park=30_000)
-        environment = self.preload(CRASHING_REGEX)
+    def start(self, cluster):
         for node in cluster.nodes:
-            node.environment = environment
-        client = self.connect(cluster.start().followers()[0])
-        client.call("JSON.SET", "words", "$", '["word"]')
-        client.send("JSON.GET", "words", '$[?(@ =~ "w")]')
-        wait_until("the leader crashes", lambda: len(cluster.alive()) < 3)
-        happens(lambda: len(cluster.alive()) < 2, 30)
-        with expected_failure("^1 != 2"):
-            self.assertEqual(len(cluster.alive()), 2)
+            node.log_trouble = str
+        self.enterContext(infect(cluster)).wait_connected()
+        prepare(cluster.leader())
+        return cluster
 
-    def test_a_fatal_signal_is_logged(self):
-        (node,) = self.cluster().nodes
-        node.process.send_signal(signal.SIGBUS)
-        node.wait_exit()
-        with expected_failure("not found"):
-            self.assertRegex(node.log(), "SIGBUS|signal 7")
+    def assert_quorum(self, cluster):
+        self.assertFalse(happens(lambda: len(cluster.alive()) < 2, 30), "the quorum is lost")
+
+    def test_a_request_that_kills_at_once_kills_one_node(self):
+        cluster = self.start(harness.Cluster(3, park=30_000))
+        self.connect(cluster.followers()[0]).send(*read("sudden"))
+        with expected_failure("the quorum is lost"):
+            self.assert_quorum(cluster)
+
+    def test_similar_requests_crash_one_node(self):
+        cluster = self.start(harness.Cluster(3, park=30_000))
+        follower = cluster.followers()[0]
+        prepare(follower, "other")
+        outcome(follower, read("segfault"))
+        self.connect(follower).send(*read("segfault", "other"))
+        with expected_failure("the quorum is lost"):
+            self.assert_quorum(cluster)
+
+    def test_a_document_that_crashes_the_indexer_crashes_one_node(self):
+        cluster = self.start(harness.Cluster(3))
+        client = self.connect(cluster.leader())
+        client.call("FT.CREATE", "index", "SCHEMA", "text", "TEXT")
+        client.send("HSET", "document", "text", "segfault")
+        with expected_failure("the quorum is lost"):
+            self.assert_quorum(cluster)
+
+    def test_a_search_of_several_shards_crashes_one_node(self):
+        cluster = self.start(ShardedCluster(3, shards=3, split=[0], park=30_000))
+        client = self.connect(cluster.followers()[0])
+        client.call("FT.CREATE", "index", "SCHEMA", "text", "TEXT")
+        client.send("FT.SEARCH", "index", "segfault")
+        with expected_failure("the quorum is lost"):
+            self.assert_quorum(cluster)
 
 
 if __name__ == "__main__":

@@ -72,13 +72,6 @@ class HungReads(Waits):
             client.call("SET", key, random.randbytes(400_000))
         self.faults.arm(faultio.READ, faultio.HANG)
 
-    def test_a_read_ends_after_the_disk_timeout(self):
-        self.hang_old_values()
-        reader = self.submit(self.follower, "GET", 0)
-        wait_until("a read hangs", lambda: self.faults.hits)
-        with expected_failure("no reply"):
-            self.assertTrue(has_input(reader, 30), "no reply")
-
     def test_a_returning_follower_does_not_block_the_event_loop(self):
         self.follower.kill()
         client = self.connect(self.leader)

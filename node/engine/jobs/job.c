@@ -244,6 +244,7 @@ static bool resume(struct job *job)
     shard->snapshot = job->snapshot;
     shard->jobs.running = job;
     const bool has_ended = fiber_resume(job->fiber);
+    shard->core->serving_part = NULL; /* The job may have paused or aborted in a nested command. */
     shard->jobs.running = NULL;
     shard->snapshot = NULL;
     if (job->reads_snapshot) job_snapshot_validate(job);
@@ -377,7 +378,9 @@ void job_pause(struct job *job, enum wait_reason reason)
     CHECK(!job->eval.wrote);
     if (reason == WAIT_RUNNING) job->eval.core->more = true;
     job_set_wait(job, reason);
+    const struct eval *part = job->eval.core->serving_part;
     fiber_pause(job->fiber);
+    job->eval.core->serving_part = part;
 }
 
 void job_sleep(struct job *job, enum wait_reason reason)

@@ -33,7 +33,8 @@ enum bus_type {
     BUS_RECALL,
     BUS_TWOPC,
     BUS_TOPOLOGY,
-    BUS_HISTORY
+    BUS_HISTORY,
+    BUS_UNBLOCK = 15 /* KV.CRASHES UNBLOCK, within one node. It has no body. */
 };
 
 struct bus_message {

@@ -16,6 +16,7 @@ static void pause_here(struct core *core, uint64_t ms, bool is_all)
     /* Round up: the current millisecond has already begun. */
     const uint64_t until_ms = core->now_ms + ms + 1;
     if (until_ms > pause->until_ms) pause->until_ms = until_ms;
+    core->filters |= FILTER_PAUSE;
     pause->is_all = pause->is_all || is_all;
 }
 
@@ -62,6 +63,7 @@ void cmd_client_pause(struct eval *eval)
 static void end_pause(struct core *core)
 {
     *core->pause = (struct cmd_pause){0};
+    core->filters &= (uint8_t)~FILTER_PAUSE;
     core->more = true;
     LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (session->head.wait != WAIT_CLIENT_PAUSE) continue;

@@ -4,9 +4,12 @@
 #include <time.h>
 
 #include "node/engine/shard.h"
+#include "node/replication/forwarding/poison.h"
 #include "node/runtime/context.h"
 #include "node/server/host/host_auth.h"
 #include "node/server/host/host_connection.h"
+#include "node/server/host/host_crash.h"
+#include "node/server/host/host_exits.h"
 #include "node/server/host/host_io_threads.h"
 #include "node/server/host/host_process.h"
 #include "storage/base/check.h"
@@ -194,6 +197,13 @@ static void measure(struct host_core *host, uint64_t due_ms)
     host->busy_us = busy_us;
 }
 
+static COLD void retract_suspect(struct host_core *host)
+{
+    host_peers_reclaim(&host->net.peers);
+    host->net.peers.was_lent = false;
+    poison_retract(host->core);
+}
+
 static void turn_once(struct host_core *host)
 {
     uint64_t wall = 0;
@@ -206,6 +216,7 @@ static void turn_once(struct host_core *host)
     }
     host_net_begin_turn(&host->net);
     core_turn(host->core, now, wall);
+    if (host->net.peers.was_lent) retract_suspect(host);
     if (core_closing(host->core)) host_net_refuse(&host->net);
     if (host->mailbox != NULL) report_usage(host);
     const bool reported = host_net_turn(&host->net);
@@ -268,6 +279,7 @@ int host_core_init(struct host_core *host, uint8_t id, struct config *config,
     host->net.mailboxes = shared->mailboxes;
     host->net.net.shard_send = net_shard_send;
     host->net.net.ceiling = &shared->ceiling;
+    host->net.net.exits = host_exits_history();
     host_hash_start(&host->net.hash, &host->loop);
     host_auth_bind(&host->net.net);
     CHECK(uv_timer_init(&host->loop, &host->timer) == 0);
@@ -353,7 +365,9 @@ void host_core_run(struct host_core *host)
     if (host->net.shard == 0 && host->shared->keyring != NULL)
         host_keys_start(&host->keys, &host->loop, host->config, &host->disk);
     arm(host, uv_now(&host->loop));
+    host_crash_attach(host);
     host_watchdog_run_loop(&host->loop, &host->watchdog_timer);
+    host_crash_attach(NULL);
 }
 
 void host_core_stop(struct host_core *host)

@@ -1,7 +1,5 @@
 #include "node/server/host/host_log.h"
 
-#include <execinfo.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdarg.h>
@@ -134,37 +132,18 @@ static void output(const struct net_line *line)
 
 /* ---- the end of the process ------------------------------------------------------------------------------------- */
 
-/* The heap may be what is broken, and only a file gets the names of functions without it. */
-static void name_stack(void *const *stack, int depth, char *names, size_t size)
+void host_log_last(const char *event, const char *text, const char *details)
 {
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) return;
-    backtrace_symbols_fd(stack, depth, ends[1]);
-    const ssize_t got = read(ends[0], names, size - 1);
-    names[got > 0 ? got : 0] = 0;
-}
-
-static void log_fatal(const char *event, const char *text, void *const *stack, int depth)
-{
-    char names[HOST_LOG_LINE_MAX] = "";
-    const struct net_field fields[] = {{.name = depth > 0 ? "stack" : NULL, .text = names}, {0}};
-    if (depth > 0) name_stack(stack, depth, names, sizeof names);
-    output(&(struct net_line){.level = 3, .event = event, .text = text, .fields = fields});
-}
-
-static void print_fatal(const char *event, const char *text, void *const *stack, int depth)
-{
+    if (is_json) {
+        const struct net_field fields[] = {
+            {.name = details != NULL ? "stack" : NULL, .text = details}, {0}};
+        output(&(struct net_line){.level = 3, .event = event, .text = text, .fields = fields});
+        return;
+    }
     struct output out = {.size = 0};
     put(&out, "kvnode: %s: %s%s\n", event, shard_prefix, text);
-    if (host_stderr_write(out.text, out.size) && depth > 0)
-        backtrace_symbols_fd(stack, depth, STDERR_FILENO);
-}
-
-void host_log_expect_shards(void)
-{
-    static bool is_done;
-    if (!is_done && !is_json) check_set_reporter(print_fatal);
-    is_done = true;
+    if (host_stderr_write(out.text, out.size) && details != NULL)
+        (void)host_stderr_write(details, strlen(details)); /* Nobody is left to tell. */
 }
 
 void host_log_set_shard(unsigned id)
@@ -179,7 +158,6 @@ void host_log_setup(int level, bool json, const char *node)
     (void)snprintf(node_name, sizeof node_name, "%s", node);
     is_json = json;
     host_stderr_open();
-    check_set_reporter(json ? log_fatal : NULL);
     host_log_level(level);
 }
 

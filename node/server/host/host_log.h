@@ -17,8 +17,6 @@ struct net_line;
 /* Levels are 0 debug, 1 info, 2 warn, 3 error: those of enum config_log_level. */
 void host_log_setup(int level, bool json, const char *node);
 void host_log_level(int level); /* from here on */
-/* Call on the main thread before it starts a shard's thread, so that fatal errors name their shard, too. */
-void host_log_expect_shards(void);
 /* The calling thread's lines name shard @id from now on, unless it is 0. */
 void host_log_set_shard(unsigned id);
 
@@ -30,6 +28,8 @@ void host_log_printf(int level, const char *event, const char *format, ...)
 /* Whatever the level: the line that says that the node serves. */
 void host_log_always(const char *event, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Why the process ends. @details are the lines of a crash report, or NULL. Allocates nothing. */
+void host_log_last(const char *event, const char *text, const char *details);
 /* Why the node does not start. */
 void host_log_refusal(const char *text);
 /* Every HOST_LOG_REPORT_MS and at the end: a line for each event of which some were left out since. */

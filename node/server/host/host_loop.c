@@ -11,6 +11,8 @@
 #include "node/server/core.h"
 #include "node/server/host/host_auth.h"
 #include "node/server/host/host_connection.h"
+#include "node/server/host/host_crash.h"
+#include "node/server/host/host_exits.h"
 #include "node/server/host/host_folder.h"
 #include "node/server/host/host_http.h"
 #include "node/server/host/host_io_threads.h"
@@ -370,6 +372,7 @@ static int start(struct host *host, char *message)
     host->shared.data_files_max = files_reserved(host->file_limit) / 2;
     if (config->batch_sockets) host_batch_open(&host->first.net.batch);
     if (host_core_open_disk(&host->first, message, &code) != OK) return code;
+    host_exits_open(&host->first.disk.disk);
     err = host_shards_open(&host->shards, &host->first, message);
     if (err != OK) return err == ERR_IO ? EXIT_DISK : EXIT_BAD_DATA;
     err = start_core(host, message, &code);
@@ -454,6 +457,7 @@ static void stop(struct host *host)
     host_io_threads_stop(&host->io_threads); /* If none could start, the core never had them. */
     uv_close((uv_handle_t *)&host->log_timer, NULL);
     const bool has_threads = !host_shards_close(&host->shards);
+    host_exits_close();
     if (is_removed) host_join_leave(&host->first.disk.disk, host->config->name);
     if (!has_threads) host_disk_close(&host->first.disk); /* It holds the lock. */
     if (!has_threads && host->options->redis != NULL) host_redis_stop(host->options->redis);
@@ -475,6 +479,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     (void)umask(077);
     host_memory_start(config);
     host_thread_adopt_main();
+    host_crash_install();
     if (!host_watchdog_start(HOST_WATCHDOG_LIMIT_MS))
         return fail_start(options, EXIT_BAD_CONFIG, HOST_WATCHDOG_FAILED_TEXT);
     if (host_auth_check(config, message) != OK)
@@ -505,6 +510,7 @@ int host_loop_run(struct host_options *options, struct config *config)
         return fail_start(options, host->first.exit_code, message);
     }
     host_memory_log(config);
+    host_exits_begin_run();
     serve(host);
     if (host->first.exit_code != 0) {
         host_io_threads_stop(

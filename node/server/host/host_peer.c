@@ -166,12 +166,31 @@ static void on_written(struct host_socket *socket)
     const struct host_dial *connection = (const struct host_dial *)(const void *)socket;
     struct host_peer *peer = connection->peer;
     if (peer == NULL || socket->is_broken || !socket->is_write_blocked) return;
-    socket->is_write_blocked = false;
+    /* is_write_blocked stays set until the rest of the frame is offered: see host_peers_idle_socket(). */
     core_peer_writable(peer->net->core, peer->id);
+}
+
+struct host_socket *host_peers_idle_socket(const struct host_peers *peers, uint64_t id)
+{
+    for (uint32_t i = 0; i < PEERS_MAX; i++) {
+        const struct host_peer *peer = &peers->list[i];
+        if (peer->id != id || !peer->is_up) continue;
+        struct host_socket *socket = &peer->dial->socket;
+        return socket->is_broken || socket->is_write_blocked || host_socket_is_writing(socket)
+                   ? NULL
+                   : socket;
+    }
+    return NULL;
+}
+
+COLD void host_peers_reclaim(const struct host_peers *peers)
+{
+    while (peers->is_lent) uv_sleep(1);
 }
 
 uint64_t host_peers_send(struct host_peers *peers, uint64_t id, const uint8_t *data, uint64_t size)
 {
+    if (peers->is_lent) host_peers_reclaim(peers);
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
         const struct host_peer *peer = &peers->list[i];
         if (peer->id != id || !peer->is_up) continue;

@@ -55,6 +55,8 @@ struct host_peers {
     struct host_peer *members[PEERS_MAX];
     uint32_t member_count;
     struct prng prng;
+    /* Another thread writes to the sockets, or has done so in this iteration (host_notice.h). */
+    _Atomic bool is_lent, was_lent;
 };
 
 void host_peers_init(struct host_peers *peers, struct host_net *net, uint64_t seed);
@@ -62,6 +64,10 @@ void host_peers_init(struct host_peers *peers, struct host_net *net, uint64_t se
 bool host_peers_turn(struct host_peers *peers);
 bool host_peers_flushed(const struct host_peers *peers);
 uint64_t host_peers_send(struct host_peers *peers, uint64_t id, const uint8_t *data, uint64_t size);
+/* The socket to the member @id, if it has sent all that it was offered, which ends with a frame. Otherwise NULL. */
+struct host_socket *host_peers_idle_socket(const struct host_peers *peers, uint64_t id);
+/* Waits while is_lent. */
+void host_peers_reclaim(const struct host_peers *peers);
 /* Ends the connection; the core is told in the next turn, and the peer dialled again after a pause. */
 void host_peers_break(struct host_peers *peers, uint64_t id);
 /* Breaks the connections that are plain and must not be, or whose certificate is revoked. */

@@ -1,6 +1,7 @@
 #include "node/server/host/host_seccomp.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -12,6 +13,7 @@ bool host_seccomp_survives(void (*trial)(void))
     if (child < 0) return false;
     if (child == 0) {
         (void)prctl(PR_SET_DUMPABLE, 0); /* being killed is an expected result: no core dump */
+        (void)signal(SIGSYS, SIG_DFL);   /* and no crash report */
         trial();
         _exit(0);
     }

@@ -103,7 +103,6 @@ void host_shards_start(struct host_shards *shards, const struct net_shard *repli
     struct host_shared *shared = first->shared;
     if (host_shards_state(shards, id) == NET_SHARD_RUNNING || shards->is_stopping) return;
     const bool has_mailbox = first->mailbox != NULL || host_core_open_mailbox(first) == 0;
-    host_log_expect_shards();
     shards->is_starting = true;
     host_loads_expect(&shared->loads, 0, true);
     host_loads_expect(&shared->loads, id, true);

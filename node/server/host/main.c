@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "node/server/host/host_auth.h"
+#include "node/server/host/host_crash.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_options.h"
@@ -35,6 +36,7 @@ static int run_node(int argc, char **argv)
 static int run_rescue(int argc, char **argv)
 {
     host_thread_adopt_main();
+    host_crash_install();
     if (host_watchdog_start(HOST_WATCHDOG_LIMIT_MS)) return host_rescue_run(argc, argv);
     host_log_refusal(HOST_WATCHDOG_FAILED_TEXT);
     return EXIT_BAD_CONFIG;

@@ -4,6 +4,7 @@
  * faults hit whole nodes, and thereby all shards. */
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/sim_fault.h"
+#include "tests/sim/sim_poison.h"
 
 /* A round trip stays well below the election timeout. */
 #define DISTANT_MS 30u
@@ -15,10 +16,19 @@
 #define OUTAGE_MS 3000u
 #define OUTAGE_THINK_MS 60u
 
+/* No client sends this request, so its block must fail no other, wherever the faults spread it. */
+static void block_decoy(struct sim *sim)
+{
+    const struct sim_node *node = &sim->nodes[sim->now % sim->core_count];
+    if (sim->options.seed % 4 == 0 && node->core != NULL && !sim_node_frozen(node))
+        sim_poison_announce(node->core, &"????????"[sim->now / 2 % 8], sim -> now % 2 == 0);
+}
+
 /* Uneven links make some replicas lag, so that the parts of a read see their shards at different times. */
 void mixed_trouble_vary_links(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
+    block_decoy(sim);
     if (mixed->features.links == LINKS_FAST) return;
     sim->counts.mixed_slow_links++;
     for (uint32_t shard = 0; shard < SIM_SHARDS_MAX; shard++) {

@@ -1,0 +1,115 @@
+#include "node/replication/forwarding/fingerprint.h"
+
+#include "node/engine/eval.h"
+#include "node/replication/forwarding/relay.h"
+#include "node/runtime/context.h"
+#include "node/session/session.h"
+#include "node/session/traits.h"
+#include "storage/base/hash.h"
+
+const char *fingerprint_name(const struct command *command)
+{
+    return traits_is_internal(command) ? command->public_name : command->name;
+}
+
+/* The arguments that precede the client's search differ between attempts. */
+static struct fingerprint_request unwrap(struct fingerprint_request request)
+{
+    uint32_t at = 0;
+    if (traits_has(request.command, TRAIT_SHARD_PART)) at = FINGERPRINT_SHARD_PART_AT;
+    if (traits_has(request.command, TRAIT_ROUND) && traits_is_search(request.command))
+        at = FINGERPRINT_ROUND_AT;
+    if (at < request.count) {
+        request.args += at;
+        request.count -= at;
+    }
+    return request;
+}
+
+static uint64_t size_of(struct fingerprint_request request)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < request.count; i++) size += request.args[i].size;
+    return size;
+}
+
+static uint64_t hash_of(struct fingerprint_request request)
+{
+    /* The case of the name makes no difference. */
+    uint8_t name[FINGERPRINT_NAME_SIZE] = {0};
+    for (uint64_t i = 0; i < request.args[0].size && i < sizeof name; i++)
+        name[i] = request.args[0].data[i] | 0x20;
+
+    uint64_t hash = hash64(name, sizeof name);
+    for (uint32_t i = 1; i < request.count; i++)
+        hash = hash64_seeded(request.args[i].data, request.args[i].size, hash);
+    return hash;
+}
+
+struct fingerprint fingerprint_of(struct fingerprint_request request)
+{
+    const char *name = fingerprint_name(request.command);
+    request = unwrap(request);
+    struct fingerprint fingerprint = {.hash = hash_of(request), .size = size_of(request)};
+    memcpy(fingerprint.name, name, strnlen(name, sizeof fingerprint.name - 1));
+    return fingerprint;
+}
+
+bool fingerprint_matches(const struct fingerprint *fingerprint, struct fingerprint_request request)
+{
+    request = unwrap(request);
+    return size_of(request) == fingerprint->size && hash_of(request) == fingerprint->hash;
+}
+
+static bool lies_in(struct slice bytes, const struct buf *buffer)
+{
+    const uint64_t offset = (uintptr_t)bytes.data - (uintptr_t)buffer->data;
+    return offset <= buffer->size && bytes.size <= buffer->size - offset;
+}
+
+/* Dispatch records nothing for this, because every command would pay for it. So the parser may be anywhere in a
+ * request, and the session's guess may still be the previous command. */
+struct fingerprint_request fingerprint_serving(const struct core *core)
+{
+    const struct fingerprint_request none = {0};
+    const struct session *session = core->serving;
+    if (session == NULL || session->guess == NULL) return none;
+
+    const struct resp_parser *parser = &session->parser;
+    const uint32_t count = parser->arg_count;
+    if (parser->too_big || (!parser->is_inline && count != parser->args_expected)) return none;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!lies_in(parser->args[i], &session->in) &&
+            !lies_in(parser->args[i], &parser->inline_copy))
+            return none;
+    }
+
+    for (uint32_t at = 0; at <= RELAY_WRAP_COUNT && at < count; at += RELAY_WRAP_COUNT) {
+        if (slice_equal_fold(parser->args[at], session->guess->name))
+            return (struct fingerprint_request){session->guess, parser->args + at, count - at};
+    }
+    return none;
+}
+
+/* The blame can be wrong, for example after memory corruption. So it spares what operators need to end a block, what
+ * the cluster needs itself, and passwords, which a hash would expose to guessing. */
+static bool may_block(const struct command *command)
+{
+    if (traits_has(command, TRAIT_SHARD_PART)) return true;
+    if ((command->flags & CMD_INTERNAL) != 0 || command->kind == COMMAND_ACL_CHANGE) return false;
+    if (traits_has(command, TRAIT_OPERATOR) || command->secrets != 0) return false;
+    return (command->flags & CMD_LOCAL) == 0 || command->open == OPEN_BY_RULE;
+}
+
+bool fingerprint_culprit(const struct core *core, struct fingerprint *fingerprint)
+{
+    struct fingerprint_request request = fingerprint_serving(core);
+    const struct eval *part = core->serving_part;
+    /* A transaction or a batch may be composed differently when it is retried. A script is not. */
+    if (part != NULL && (request.command == NULL || request.command->kind != COMMAND_SCRIPT))
+        request = (struct fingerprint_request){part->command, part->args, part->count};
+    if (request.command == NULL || !may_block(request.command)) return false;
+
+    *fingerprint = fingerprint_of(request);
+    return true;
+}

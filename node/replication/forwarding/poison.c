@@ -1,0 +1,208 @@
+#include "node/replication/forwarding/poison.h"
+
+#include "node/engine/shard.h"
+#include "node/runtime/context.h"
+#include "node/runtime/exit_history.h"
+#include "node/runtime/logger.h"
+#include "raft/peer.h"
+#include "storage/base/check.h"
+
+enum { AT_SIZE = 8, AT_NODE = 16, AT_LEFT = 24, AT_SUSPECT = 28, AT_NAME = 32 };
+STATIC_CHECK(AT_NAME + FINGERPRINT_NAME_SIZE == POISON_ENTRY_SIZE, "the name ends the entry");
+STATIC_CHECK(POISON_ENTRY_SIZE <= EXIT_POISON_SIZE, "an exit record holds an entry");
+
+#define SENDER UINT64_MAX /* In place of a node's id. */
+
+/* ---- the encoding ----------------------------------------------------------------------------- */
+
+void poison_encode(const struct fingerprint *fingerprint, bool is_suspect,
+                   uint8_t bytes[POISON_ENTRY_SIZE])
+{
+    put_u64(bytes, fingerprint->hash);
+    put_u64(bytes + AT_SIZE, fingerprint->size);
+    put_u64(bytes + AT_NODE, SENDER);
+    put_u32(bytes + AT_LEFT, POISON_MS);
+    put_u32(bytes + AT_SUSPECT, is_suspect);
+    memcpy(bytes + AT_NAME, fingerprint->name, FINGERPRINT_NAME_SIZE);
+}
+
+static bool decode(const uint8_t *bytes, uint64_t now_ms, struct poison_entry *entry)
+{
+    const uint32_t left_ms = get_u32(bytes + AT_LEFT);
+    *entry = (struct poison_entry){
+        .fingerprint = {.hash = get_u64(bytes), .size = get_u64(bytes + AT_SIZE)},
+        .node = get_u64(bytes + AT_NODE),
+        .until_ms = now_ms + (left_ms < POISON_MS ? left_ms : POISON_MS),
+        .is_suspect = bytes[AT_SUSPECT] != 0};
+    for (uint32_t i = 0; i < FINGERPRINT_NAME_SIZE - 1 && bytes[AT_NAME + i] != 0; i++) {
+        const uint8_t byte = bytes[AT_NAME + i];
+        entry->fingerprint.name[i] = (char)(byte > ' ' && byte <= '~' ? byte : '?');
+    }
+    return entry->fingerprint.size > 0 && (!entry->is_suspect || entry->node == SENDER);
+}
+
+/* ---- the list --------------------------------------------------------------------------------- */
+
+static void remove_at(struct core *core, uint32_t at)
+{
+    struct poison *poison = core->poison;
+    poison->count--;
+    memmove(poison->list + at, poison->list + at + 1, (poison->count - at) * sizeof *poison->list);
+    if (poison->count == 0) core->filters &= (uint8_t)~FILTER_POISON;
+}
+
+static void add(struct core *core, const struct poison_entry *entry)
+{
+    struct poison *poison = core->poison;
+    for (uint32_t i = 0; i < poison->count; i++) {
+        struct poison_entry *known = &poison->list[i];
+        if (known->is_suspect || known->fingerprint.hash != entry->fingerprint.hash) continue;
+        if (entry->is_suspect) return;
+        if (entry->until_ms > known->until_ms) known->until_ms = entry->until_ms;
+        if (entry->node != 0) known->node = entry->node;
+        return;
+    }
+    if (poison->count == POISON_MAX) remove_at(core, 0);
+    poison->list[poison->count++] = *entry;
+    core->filters |= FILTER_POISON;
+}
+
+void poison_clear(struct core *core)
+{
+    while (core->poison->count > 0) remove_at(core, core->poison->count - 1);
+}
+
+static const struct peer *victim_of(struct core *core, const struct poison_entry *entry)
+{
+    return entry->node != 0 ? peers_find(core->peers, entry->node) : NULL;
+}
+
+static bool leads(const struct core *core, uint64_t node)
+{
+    return core->shard->replica != NULL && replica_leader(core->shard->replica) == node;
+}
+
+/* Returns false if @entry has ended. */
+static bool update(struct core *core, struct poison_entry *entry)
+{
+    const struct peer *peer = victim_of(core, entry);
+    if (peer == NULL || peer_process(&peer->identity) != entry->process) {
+        entry->is_suspect = false;
+    } else if (entry->is_suspect && peer->received_count != entry->received_count) {
+        return false;
+    }
+    /* While that replica is missing, another crash could cost the quorum. */
+    if (peer != NULL && (entry->is_suspect || !peer->is_connected))
+        entry->until_ms = core->now_ms + POISON_MS;
+    return core->now_ms < entry->until_ms;
+}
+
+bool poison_is_active(struct core *core, const struct poison_entry *entry)
+{
+    const struct peer *peer = victim_of(core, entry);
+    if (!entry->is_suspect || peer == NULL || !peer->is_connected) return true;
+
+    /* A request that is merely slow must not fail, so a suspect counts only once its replica is given up. */
+    if (leads(core, entry->node)) return false;
+    return entry->was_leader ||
+           core->now_ms >= entry->received_ms + core->config->election_timeout_ms;
+}
+
+COLD void poison_tick(struct core *core)
+{
+    for (uint32_t i = core->poison->count; i-- > 0;) {
+        struct poison_entry *entry = &core->poison->list[i];
+        if (!update(core, entry)) {
+            remove_at(core, i);
+        } else if (!entry->is_logged && poison_is_active(core, entry)) {
+            const struct peer *peer = victim_of(core, entry);
+            entry->is_logged = true;
+            logger_write(core, CONFIG_WARN, "request_blocked",
+                         "a '%s' request has crashed or hung %s: identical requests are blocked",
+                         entry->fingerprint.name, peer != NULL ? peer->identity.name : "a node");
+        }
+    }
+}
+
+COLD bool poison_blocks(struct core *core, const struct command *command, const struct slice *args,
+                        uint32_t count)
+{
+    const struct fingerprint_request request = {command, args, count};
+    for (uint32_t i = 0; i < core->poison->count; i++) {
+        struct poison_entry *entry = &core->poison->list[i];
+        if (fingerprint_matches(&entry->fingerprint, request) && update(core, entry) &&
+            poison_is_active(core, entry))
+            return true;
+    }
+    return false;
+}
+
+void poison_check(const struct core *core)
+{
+    CHECK(core->poison->count <= POISON_MAX);
+    CHECK((core->poison->count > 0) == ((core->filters & FILTER_POISON) != 0));
+    /* Otherwise a signal handler would blame a request that has ended. */
+    CHECK(core->serving == NULL);
+    CHECK(core->serving_part == NULL);
+}
+
+/* ---- restarts and peers ----------------------------------------------------------------------- */
+
+void poison_start(struct core *core, uint64_t now_ms, uint64_t wall_ms)
+{
+    const struct exit_history *exits = core->net->exits;
+    for (uint32_t i = 0; exits != NULL && i < exits->count; i++) {
+        struct poison_entry entry;
+        const uint64_t age_ms = exit_history_age_ms(&exits->list[i], wall_ms);
+        if (age_ms >= POISON_MS || !decode(exits->list[i].poison, now_ms, &entry)) continue;
+        add(core, &(struct poison_entry){.fingerprint = entry.fingerprint,
+                                         .until_ms = now_ms + POISON_MS - age_ms});
+    }
+}
+
+static void send_to(struct core *core, struct peer *peer, struct slice body)
+{
+    /* A full queue has other frames that clear a suspect, and that of a new connection is empty. */
+    if (peer->is_connected && peer->level >= WIRE_LEVEL_FINALIZE)
+        (void)peer_send(core->peers, peer, WIRE_POISON, body);
+}
+
+void poison_retract(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++)
+        send_to(core, &core->peers->list[i], slice_text(""));
+    core->more = true;
+}
+
+void poison_share(struct core *core, struct peer *peer)
+{
+    poison_tick(core);
+    for (uint32_t i = 0; i < core->poison->count; i++) {
+        uint8_t bytes[POISON_ENTRY_SIZE];
+        const struct poison_entry *entry = &core->poison->list[i];
+        if (entry->is_suspect) continue;
+        poison_encode(&entry->fingerprint, false, bytes);
+        put_u64(bytes + AT_NODE, entry->node);
+        put_u32(bytes + AT_LEFT, (uint32_t)(entry->until_ms - core->now_ms));
+        send_to(core, peer, slice_of(bytes, sizeof bytes));
+    }
+}
+
+COLD enum err poison_receive(struct core *core, const struct wire_frame *frame)
+{
+    struct poison_entry entry;
+    const struct peer *peer = peers_find(core->peers, frame->from);
+    poison_tick(core); /* The frame clears the sender's previous suspect. */
+    if (frame->body.size == 0) return OK;
+    if (peer == NULL || frame->body.size != POISON_ENTRY_SIZE ||
+        !decode(frame->body.data, core->now_ms, &entry))
+        return ERR_CORRUPT;
+
+    if (entry.node == SENDER) entry.node = frame->from;
+    entry.was_leader = leads(core, frame->from);
+    entry.received_ms = core->now_ms;
+    entry.received_count = peer->received_count;
+    entry.process = peer_process(&peer->identity);
+    add(core, &entry);
+    return OK;
+}

@@ -1,0 +1,49 @@
+/* cmd_crashes.c - KV.CRASHES: this node's unclean exits, and the end of the blocks that crashes have caused. */
+#include "node/commands/data/cmd_search.h"
+#include "node/engine/eval.h"
+#include "node/engine/shard.h"
+#include "node/metadata/map/shard_map.h"
+#include "node/replication/bus/bus.h"
+#include "node/replication/forwarding/poison.h"
+#include "node/runtime/context.h"
+#include "node/runtime/exit_history.h"
+
+STATIC_CHECK(FINGERPRINT_SHARD_PART_AT == SEARCH_SHARD_COMMAND_AT,
+             "a fingerprint covers the client's search");
+
+static void put_exits(struct eval *eval)
+{
+    const struct exit_history *exits = eval->core->net->exits;
+    const uint32_t count = exits != NULL ? exits->count : 0;
+    resp_put_array(eval->out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct exit_record *record = &exits->list[i];
+        resp_put_map(eval->out, 4, eval->protocol);
+        eval_field(eval, "kind", record->kind == EXIT_KIND_CRASH ? "crash" : "unreported");
+        eval_field_int(eval, "time_ms", record->time_ms);
+        eval_field_int(eval, "restart_ms", record->restart_ms);
+        eval_field(eval, "report", record->report);
+    }
+}
+
+static void unblock(struct core *core)
+{
+    poison_clear(core);
+    if (!core->shard->is_sharded) return;
+
+    struct bus_address to = bus_self(core);
+    for (to.shard = 0; to.shard < SHARDS_MAX; to.shard++)
+        bus_send(core, to, BUS_UNBLOCK, slice_text(""));
+}
+
+void cmd_kv_crashes(struct eval *eval)
+{
+    if (eval->count == 1) {
+        put_exits(eval);
+    } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "unblock")) {
+        unblock(eval->core);
+        eval_ok(eval);
+    } else {
+        eval_syntax_error(eval);
+    }
+}

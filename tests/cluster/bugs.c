@@ -1,0 +1,71 @@
+/* bugs.c - preloaded into kvnode, this stands for any bug that a request can reach. A regular expression of a JSON
+ * path, or a word of a search, names the bug. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+static void compute(long ms)
+{
+    struct timespec begin, now;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &begin);
+    do {
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    } while ((now.tv_sec - begin.tv_sec) * 1000 + (now.tv_nsec - begin.tv_nsec) / 1000000 < ms);
+}
+
+static void trigger(const char *text, size_t size)
+{
+#define IS(name) (size == strlen(name) && memcmp(text, name, size) == 0)
+    void (*check_failed)(const char *, int, const char *, const char *) = dlsym(RTLD_DEFAULT,
+                                                                                "check_failed");
+    if (IS("segfault")) *(volatile int *)8 = 0;
+    if (IS("assertion")) check_failed("file.c", 1, "function", "false");
+    if (IS("endless")) compute(300000);
+    if (IS("deadlock")) sleep(300);
+    if (IS("sluggish") || IS("greedy")) compute(500);
+    if (IS("greedy") || IS("sudden")) raise(SIGKILL); /* As the OOM killer does. */
+    for (int i = 0; IS("overflow") && i < 1 << 20; i++)
+        *(volatile char *)__builtin_alloca(1024) = 0;
+    if (IS("heap")) {
+        /* glibc notices this while it holds the lock of the arena. */
+        char *volatile block = malloc(5000);
+        memset(block, 0, 5016);
+        free(block);
+    }
+}
+
+void *pcre2_compile_8(const char *pattern, size_t size, uint32_t options, int *code, size_t *offset,
+                      void *context)
+{
+    __typeof__(&pcre2_compile_8) next = dlsym(RTLD_NEXT, "pcre2_compile_8");
+    trigger(pattern, size);
+    return next(pattern, size, options, code, offset, context);
+}
+
+const char *sb_stemmer_stem(void *stemmer, const char *word, int size)
+{
+    __typeof__(&sb_stemmer_stem) next = dlsym(RTLD_NEXT, "sb_stemmer_stem");
+    trigger(word, (size_t)size);
+    return next(stemmer, word, size);
+}
+
+/* A file is slow to open while it has a sibling whose name ends in ".hangs". */
+int open(const char *path, int flags, int mode)
+{
+    char marker[4200];
+    snprintf(marker, sizeof marker, "%s.hangs", path);
+    for (int i = 0; i < 3000 && access(marker, F_OK) == 0; i++) usleep(100000);
+    return (int)syscall(SYS_openat, -100 /* AT_FDCWD */, path, flags, mode);
+}
+
+int open64(const char *path, int flags, int mode)
+{
+    return open(path, flags, mode);
+}
