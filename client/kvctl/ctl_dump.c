@@ -9,6 +9,7 @@
 #include "client/kvctl/ctl.h"
 #include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_files.h"
+#include "node/runtime/exit_file.h"
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
@@ -129,6 +130,29 @@ static void put_lock(struct ctl_dump *dump)
     put_empty(dump, "lock");
 }
 
+static void put_exits(struct ctl_dump *dump)
+{
+    if (dump->size == 0 || dump->size % EXIT_SLOT_SIZE != 0 || dump->size > EXIT_FILE_SIZE_MAX) {
+        ctl_dump_damage(dump, 0, dump->size, "this is not the size of an exit history");
+        return;
+    }
+    for (uint64_t at = 0; at < dump->size; at += EXIT_SLOT_SIZE) {
+        uint8_t slot[EXIT_SLOT_SIZE];
+        struct exit_record record;
+        ctl_dump_read(dump, at, slot, sizeof slot);
+        if (!exit_history_decode(slot, &record)) {
+            ctl_dump_damage(dump, at, sizeof slot,
+                            "the checksum or version of this record is wrong");
+            continue;
+        }
+        ctl_dump_begin(dump, 0, at, record.kind == EXIT_KIND_CRASH ? "crash" : "run");
+        ctl_dump_number(dump, "sequence", record.sequence);
+        if (record.time_ms != 0) ctl_dump_time(dump, "time", record.time_ms);
+        ctl_dump_bytes(dump, "report", slice_text(record.report), EXIT_REPORT_SIZE);
+        ctl_dump_end(dump);
+    }
+}
+
 static void put_guarded(struct ctl_dump *dump)
 {
     put_empty(dump, "guarded");
@@ -188,6 +212,7 @@ static const struct kind kinds[] = {
     {NULL, 0, "guarded", put_guarded},
     {"kOptions", 0, "options", ctl_dump_options},
     {"KVUSERS1", 0, "users", ctl_dump_users},
+    {NULL, 0, EXIT_FILE, put_exits},
     {NULL, 0, "REMOVED", put_note},
     {NULL, 0, "JOINING", put_note},
 };

@@ -12,6 +12,7 @@
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_database.h"
+#include "client/kvctl/ctl_debug.h"
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_foreign.h"
 #include "client/kvctl/ctl_help.h"
@@ -117,6 +118,13 @@ static const struct ctl_command commands[] = {
      "enable the formats of the new release, after which no rollback is possible; asks first, "
      "unless --yes; --force: even if a member is down, or an older kvctl is reading backup data",
      0, 0, BIT(CTL_YES) | BIT(CTL_DRY_RUN) | BIT(CTL_FORCE), ctl_upgrade_finalize, false},
+    {"debug", "bundle", "FILE",
+     "write the crash reports, findings, statistics and options of all nodes to a new JSON file "
+     "for a bug report, without data or secrets",
+     1, 1, 0, ctl_debug_bundle, true},
+    {"debug", "unblock", "[--yes]",
+     "allow the requests that have crashed a node again; asks first, unless --yes", 0, 0,
+     BIT(CTL_YES), ctl_debug_unblock, true},
     {"user", "list", "", "list the users and their ACL rules", 0, 0, 0, ctl_user_list, false},
     {"user", "add", "NAME [RULE...] [--generate | --cert-only]",
      "create a user with ACL SETUSER rules, such as '~app:*' +@read +@write; prompts for the "

@@ -17,7 +17,7 @@ from undoing import now
 
 READ_ONLY = {"status", "doctor", "top", "get", "type", "history", "ttl", "scan", "watch", "leader", "member list", "user list",
              "database list", "shard list", "autopilot status", "disk", "backup verify", "backup list", "dump", "help", "complete",
-             "upgrade status"}
+             "upgrade status", "debug bundle"}
 
 # More than the copy engine writes in one transaction.
 DATA = {f"data:{i:04}": b"good" for i in range(1100)}
@@ -229,6 +229,8 @@ CHANGING = [
     Row("member address node2 {peer} --yes", executes("KV.MEMBER ADDRESS"), (lose_node,), prints("member list", "{peer}"), node_count=3),
     Row("upgrade finalize --yes", executes("KV.FINALIZE"), (shard, split), prints("-o json upgrade status", '"can_roll_back":false'), is_upgraded=True),
     Row("upgrade finalize", None, is_upgraded=True, variant="without confirmation"),
+    Row("debug unblock --yes", "KV.CRASHES"),
+    Row("debug unblock", None, variant="without confirmation"),
 
     Row("database set 0 --max-bytes 512mb", executes(".*KV.BUDGET 0"), is_done=prints("-o json database list", str(512 << 20))),
     Row("database set 0 --max-bytes 512", None, variant="without a unit"),

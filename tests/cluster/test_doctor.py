@@ -331,6 +331,7 @@ class Table(unittest.TestCase):
         caused = set(re.findall(r'self\.finds\(cluster, "(\w+)"', read("tests/cluster/test_doctor.py")
                                 + read("tests/cluster/test_shard_tools.py") + read("tests/cluster/test_advice.py")
                                 + read("tests/cluster/test_doctor_protection.py")
+                                + read("tests/cluster/test_crashes.py")
                                 + read("tests/cluster/test_encryption.py") + read("tests/cluster/test_encryption_guards.py")))
         caused |= set(re.findall(r'EXPECT_TRUE\(has_finding\(sim, "(\w+)"', read("tests/sim/scenario_reports.c")
                                  + read("tests/sim/scenario_autopilot.c")))

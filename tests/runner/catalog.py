@@ -51,7 +51,7 @@ PARTS = {
 # The first pattern that matches a program's step gives its part. The step of tests/cluster/test_kill.py is cluster-kill.
 PROGRAM_PARTS = {
     "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|ship|network|input"
-                      "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy)",
+                      "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy|crashes)",
     "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|moved_or_copied|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|kvctl_commands|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
     "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
@@ -72,7 +72,7 @@ PROGRAM_PARTS = {
 PROGRAM_KINDS = {
     Kind.BUSY: "power-.*|tsan-.*|arm64-.*|compat-(bad_day|clients|job_queues|like_redis|redis_py|split_applications)"
                "|deploy-(containers|helm|monitoring|package|projects|tarball)|known-(capacity|waits)"
-               "|cluster-(catchup|compaction|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
+               "|cluster-(catchup|compaction|crashes|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
     Kind.ALONE: "cluster-(turns|load)|soak",
 }

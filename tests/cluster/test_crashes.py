@@ -1,0 +1,238 @@
+#!/usr/bin/env python3
+"""Crash reports, requests that crash or hang a node, and the bundle for a bug report."""
+
+import gzip
+import json
+import os
+import re
+import signal
+import subprocess
+import unittest
+from pathlib import Path
+
+import faultio
+import harness
+from bugs import infect, outcome, prepare, read
+from certs import NODES, Certs, wait_log
+from harness import Cluster, wait_until
+from sharding import ShardedCluster
+
+
+def exits(node):
+    return [dict(zip(row[::2], row[1::2], strict=True)) for row in node.call("KV.CRASHES")]
+
+
+def restart(node):
+    node.wait_exit(60)
+    node.start().wait_serving(60)
+
+
+def run(*words):
+    return subprocess.run(words, capture_output=True, text=True, check=True).stdout
+
+
+class Case(unittest.TestCase):
+    def start(self, cluster):
+        for node in cluster.nodes:
+            node.log_trouble = lambda node=node: re.findall(r".*(?:Sanitizer|runtime error|bug: (?!file\.c)).*", node.log())
+        self.enterContext(infect(cluster))
+        prepare(cluster.nodes[0])
+        return cluster
+
+    def finds(self, cluster, code):
+        wait_until(code, lambda: f'"{code}"' in cluster.kvctl("-o", "json", "doctor").stdout, 30)
+
+
+class Reports(Case):
+    def test_each_kind_of_crash_is_logged_and_reported_by_the_next_start(self):
+        cluster = self.start(Cluster(1))
+        (node,) = cluster.nodes
+        kinds = [("segfault", "SIGSEGV", -signal.SIGSEGV), ("overflow", "SIGSEGV", -signal.SIGSEGV), ("assertion", "check failed", 70)]
+        if not harness.sanitizer_flags():
+            kinds.append(("heap", "SIGABRT", -signal.SIGABRT))
+        for bug, cause, code in kinds:
+            self.assertEqual("lost", outcome(node, read(bug)))
+            self.assertEqual(code, node.wait_exit())
+            restart(node)
+            report = exits(node)[0][b"report"].decode()
+            self.assertRegex(report, rf"(?s){cause}.*commit: \w+.*command: json.get\nclient: 127.0.0.1:\d+, id .*bugs.so\+0x.*kvnode\+0x")
+            self.assertIn(report, node.log())
+            self.assertRegex(node.log(), f"the last run crashed: .*{cause}")
+            self.assertNotRegex(report, "private|=~")
+            self.assertIn("CRASHED", outcome(node, read(bug)))
+        self.finds(cluster, "crashed")
+        self.assertIn("json.get", cluster.kvctl("dump", node.data + "/exits", *self.key_option()).stdout)
+
+    @staticmethod
+    def key_option():
+        return ["--encryption-key-file", harness.TEST_KEY_FILE] if harness.ENCRYPTED else []
+
+    def test_the_stack_of_a_stripped_program_is_symbolized_with_its_debug_file(self):
+        cluster = Cluster(1, log_format="json")
+        (node,) = cluster.nodes
+        node.bin, symbols = cluster.directory, cluster.directory + "/kvnode.debug"
+        run("strip", "-o", node.bin + "/kvnode", harness.BIN + "/kvnode")
+        run("objcopy", "--only-keep-debug", harness.BIN + "/kvnode", symbols)
+        self.start(cluster)
+        outcome(node, read("segfault"))
+        node.wait_exit()
+        (report,) = (line["stack"] for line in map(json.loads, node.log().splitlines()) if line["event"] == "crash")
+        self.assertIn(re.findall(r"build ID: (\w{16,})", report)[0], run("readelf", "-n", symbols))
+        self.assertIn("run_with_stats", run("addr2line", "-fipe", symbols, *re.findall(r"kvnode\+(0x\w+)", report)))
+
+    def test_the_history_is_encrypted_and_tells_crashes_from_kills_and_shutdowns(self):
+        (node,) = self.start(Cluster(1, encryption_key_file=harness.TEST_KEY_FILE)).nodes
+        for number in signal.SIGTERM, signal.SIGBUS, signal.SIGKILL, signal.SIGTERM:
+            node.process.send_signal(number)
+            node.wait_exit()
+            self.assertFalse([path for path in Path(node.data).glob("exits*") if b"SIGBUS" in path.read_bytes()])
+            restart(node)
+        self.assertEqual([b"unreported", b"crash"], [record[b"kind"] for record in exits(node)])
+        self.assertRegex(exits(node)[1][b"report"], b"^SIGBUS.*from another process")
+        self.assertEqual(1, node.log().count("the last run crashed"))
+
+    def test_the_golden_history_is_read(self):
+        (node,) = self.start(Cluster(1, encryption_key_file=None)).nodes
+        node.terminate()
+        Path(node.data, "exits").write_bytes(gzip.decompress(Path(harness.TOP, "tests/cluster/golden/exits.gz").read_bytes()))
+        restart(node)
+        self.assertEqual([b"crash", b"unreported"], [record[b"kind"] for record in exits(node)])
+        self.assertIn("CRASHED", outcome(node, read("segfault")))
+
+
+class Poison(Case):
+    def expect_one_victim(self, cluster, origin, *commands):
+        self.assertIn("CRASHED", outcome(origin, *commands))
+        wait_until("the victim has ended", lambda: len(cluster.alive()) == 2)
+        for node in cluster.alive():
+            self.assertIn("CRASHED", outcome(node, *commands))
+            self.assertIn("word", outcome(node, read("w")))
+        (victim,) = set(cluster.nodes) - set(cluster.alive())
+        restart(victim)
+        return victim
+
+    def test_a_request_crashes_one_node_until_it_is_unblocked(self):
+        cluster = self.start(Cluster(3, park=30_000))
+        cluster.wait_connected()
+        self.expect_one_victim(cluster, cluster.followers()[0], read("segfault"))
+        self.finds(cluster, "request_blocked")
+        leader = cluster.leader()
+        script = "EVAL", "redis.call('set', 'written', 1) return redis.call(unpack(ARGV))", 0, *read("segfault")
+        self.assertIn("CRASHED", outcome(leader, script))
+        self.assertIn("EXECABORT", outcome(leader, ["MULTI"], ["SET", "written", 1], read("segfault"), ["EXEC"]))
+        self.assertIsNone(leader.call("GET", "written"))
+
+        cluster.wait_connected()
+        self.assertEqual(0, cluster.kvctl("debug", "unblock", "--yes").returncode)
+        self.assertEqual("lost", outcome(cluster.leader(), read("segfault")))
+
+    def test_a_request_that_gets_its_node_killed_is_blocked_over_tls(self):
+        cluster = self.start(Certs(*NODES).cluster(park=30_000))
+        cluster.wait_connected()
+        victim = self.expect_one_victim(cluster, cluster.followers()[0], read("greedy"))
+        wait_log(victim, "identical requests are blocked")
+
+    def test_an_endless_read_hangs_one_node_and_a_slow_one_is_not_blocked(self):
+        cluster = self.start(Cluster(3, park=30_000, election_timeout=3000))
+        cluster.wait_connected()
+        self.assertEqual(repr([b"[]"] * 2), outcome(cluster.followers()[0], read("sluggish"), read("sluggish")))
+        followers = cluster.followers()
+        for node in followers:
+            self.assertIn("CRASHED", outcome(node, read("endless")))
+        self.assertEqual(repr([b"[]"]), outcome(followers[0], read("sluggish")))
+
+    def test_requests_across_shards_crash_one_node(self):
+        cluster = self.start(ShardedCluster(3, shards=2, split=[0], park=30_000))
+        others = [f"key{i}" for i in range(8)]
+        for key, commands in (("{a}1", lambda bad: [bad]),
+                              ("{a}2", lambda bad: [*(["GET", key] for key in others), bad]),
+                              ("{a}3", lambda bad: [["MULTI"], *(["GET", key] for key in others), bad, ["EXEC"]]),
+                              ("{b}4", lambda bad: [["MULTI"], *(["GET", key] for key in others), bad, ["EXEC"]])):
+            prepare(cluster.nodes[0], key)
+            for shard in cluster.shards():
+                def is_connected(shard=shard):
+                    with cluster.route(shard, cluster.shard_leader(shard)) as client:
+                        return all(row[5] == 1 for row in client.call("KV.MEMBERS"))
+                wait_until("the replicas are connected", is_connected, 60)
+            leaders = {cluster.shard_leader(shard) for shard, row in cluster.shards().items() if shard != 0}
+            origin = next(node for node in cluster.nodes if node not in leaders)
+            self.expect_one_victim(cluster, origin, *commands(read("segfault", key)))
+
+        cluster.wait_connected()
+        wait_until("no shard blocks them", lambda: cluster.kvctl("debug", "unblock", "--yes").returncode == 0
+                   and "request_blocked" not in cluster.kvctl("-o", "json", "doctor").stdout, 30, pause=1)
+
+
+class Watchdog(Case):
+    def test_a_hung_read_ends_the_leader_and_is_answered_by_the_next(self):
+        cluster = Cluster(3, memory_limit="256mb", park=30_000)
+        faults = {node: faultio.Faults(node) for node in cluster.nodes}
+        for node, fault in faults.items():
+            node.environment = fault.environment
+        leader, follower = self.enterContext(cluster).leader(), cluster.followers()[0]
+        for key in range(100):
+            leader.call("SET", key, os.urandom(400_000))
+        faults[leader].arm(faultio.READ, faultio.HANG)
+        self.assertEqual(400_000, len(follower.call("GET", 0, timeout=60)))
+        self.assertEqual(3, leader.wait_exit(30))
+        self.assertIn("has not completed a read", leader.log())
+
+    def test_a_blocked_event_loop_ends_with_its_stack(self):
+        (node,) = self.start(Cluster(1)).nodes
+        self.assertEqual("lost", outcome(node, read("deadlock")))
+        node.wait_exit()
+        self.assertRegex(node.log(), r"(?s)'main' has made no progress.*from the watchdog.*command: json.get.*bugs.so")
+
+    def test_the_event_loop_does_not_wait_for_files(self):
+        cluster = Cluster(1)
+        (node,) = cluster.nodes
+        files = {"aclfile": "user default on nopass ~* +@all\n", "config": "", "audit": "", "encryption-key-file": os.urandom(32).hex()}
+        for option, text in files.items():
+            node.options[option] = Path(cluster.directory, option)
+            node.options[option].write_text(text)
+        self.start(cluster)
+        node.options["aclfile"].write_text(files["aclfile"] + "user added on nopass\n")
+        markers = [Path(cluster.directory, option + ".hangs") for option in files]
+        for marker in markers:
+            marker.touch()
+
+        node.process.send_signal(signal.SIGHUP)
+        for _ in range(2):
+            self.assertIn("the users are unchanged", outcome(node, ["ACL", "LOAD"]))
+        self.assertEqual([b"default"], node.call("ACL", "USERS"))
+        for marker in markers:
+            marker.unlink()
+        wait_until("the reload ends", lambda: b"added" in node.call("ACL", "USERS"))
+        wait_until("ACL LOAD works", lambda: "OK" in outcome(node, ["ACL", "LOAD"]))
+
+
+class Bundle(Case):
+    def test_it_has_the_crash_but_nothing_private_even_without_a_quorum(self):
+        cluster = self.start(Cluster(3, cluster_token="918273645546", http_password="918273645546", slowlog_log_slower_than=0))
+        node = cluster.leader()
+        outcome(node, read("segfault"))
+        restart(node)
+        cluster.leader()
+        outcome(node, ["CLIENT", "SETNAME", "private"], ["FLUSHALL"], ["ACL", "SETUSER", "private", "on", ">private-password"],
+                ["FT.CREATE", "private", "SCHEMA", "private", "TEXT"], ["HSET", "private", "private", "private"],
+                ["EVAL", "return redis.error_reply('PRIVATE error')", 0])
+        self.finds(cluster, "crashed")
+
+        for reachable in 3, 1:
+            path = Path(cluster.directory, f"bundle{reachable}.json")
+            self.assertEqual(0, cluster.kvctl("debug", "bundle", path, nodes=[node], timeout=60).returncode)
+            self.assertEqual([], re.findall(r"(?i).*(?:private|918273645546|127\.0\.0\.1|/data).*", path.read_text()))
+            nodes = {row["name"]: row for row in json.loads(path.read_text())["nodes"]}
+            self.assertEqual(reachable, sum(row["reachable"] for row in nodes.values()))
+            own = nodes[node.name]
+            self.assertIn("command: json.get", own["exits"][0]["report"])
+            self.assertIn("crashed", [finding["code"] for finding in own["doctor"]["findings"]])
+            self.assertEqual("0", own["options"]["slowlog-log-slower-than"])
+            self.assertTrue(own["info"]["used_memory"] and own["disk"]["files"] and own["shards"])
+            self.assertIn("File exists", cluster.kvctl("debug", "bundle", path, timeout=60).stderr)
+            for other in set(cluster.nodes) - {node}:
+                other.kill()
+
+
+if __name__ == "__main__":
+    harness.main()
