@@ -58,12 +58,12 @@ EXPOSE 6379
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["redis-server"]
 
-# The symbols for crash reports, which the images lack: --target symbols --output DIR
-FROM build AS build-symbols
+# The symbols for crash reports, which the images lack: --target build-symbols --output DIR
+FROM build AS build-debug
 RUN objcopy --only-keep-debug --compress-debug-sections build/release/bin/kvnode /kvnode.debug
 
-FROM scratch AS symbols
-COPY --from=build-symbols /kvnode.debug /
+FROM scratch AS build-symbols
+COPY --from=build-debug /kvnode.debug /
 
 # The last stage is the default target.
 FROM node

@@ -408,6 +408,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     commandstats_tick(core);
     workload_tick(core);
     stages_tick(core);
+    if ((core->filters & FILTER_POISON) != 0) poison_tick(core);
     ping_tick(core);
     doctor_tick(core);
     backups_tick(core->backups, core->shard->store, now_ms);

@@ -45,7 +45,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_PUBSUB: pubsub_shards_receive(core, message); break;
     case BUS_TOPOLOGY: slot_share_receive(core, message); break;
     case BUS_HISTORY: touches_import(core->shard, message->body); break;
-    case BUS_UNBLOCK: poison_clear(core); break;
+    case BUS_POISON: poison_receive_local(core, message->body); break;
     case BUS_RECALL: handoff_end_all(core); break;
     case BUS_REPORT: shard_reports_receive(core, message); break;
     }

@@ -141,6 +141,18 @@ class Poison(Case):
             self.assertIn("CRASHED", outcome(node, read("endless")))
         self.assertEqual(repr([b"[]"]), outcome(followers[0], read("sluggish")))
 
+    def test_a_search_that_has_crashed_in_one_shard_is_blocked_in_all(self):
+        cluster = self.start(ShardedCluster(3, shards=3, split=[0], park=30_000))
+        search = "FT.SEARCH", "index", "segfault"
+        origin = cluster.followers()[0]
+        origin.call("FT.CREATE", "index", "SCHEMA", "text", "TEXT")
+        origin.call("FT.SEARCH", "index", "word", timeout=30)
+        outcome(origin, search)
+        wait_until("all shards know", lambda: len(cluster.alive()) == 2 and all(
+            node.log().count("identical requests are blocked") >= 3 for node in cluster.alive()))
+        for node in cluster.alive():
+            self.assertIn("CRASHED", outcome(node, search))
+
     def test_requests_across_shards_crash_one_node(self):
         cluster = self.start(ShardedCluster(3, shards=2, split=[0], park=30_000))
         others = [f"key{i}" for i in range(8)]

@@ -42,10 +42,11 @@ class Crashes(Case):
             self.assert_quorum(cluster)
 
     def test_a_search_of_several_shards_crashes_one_node(self):
-        cluster = self.start(ShardedCluster(3, shards=3, split=[0], park=30_000))
-        client = self.connect(cluster.followers()[0])
+        cluster = self.start(ShardedCluster(3, shards=1, park=30_000))
+        cluster.run("SPLIT", 0, "SHARDS", ",".join(str(cluster.add_shard(node)) for node in cluster.nodes[1:]), "CONFIRM")
+        client = self.connect(cluster.nodes[0])
         client.call("FT.CREATE", "index", "SCHEMA", "text", "TEXT")
-        client.send("FT.SEARCH", "index", "segfault")
+        client.send("FT.SEARCH", "index", "greedy")
         with expected_failure("the quorum is lost"):
             self.assert_quorum(cluster)
 

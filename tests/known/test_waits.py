@@ -7,7 +7,6 @@ import time
 from known import PATIENCE, Case, expected_failure, happens, harness, has_input
 
 import faultio
-from harness import wait_until
 from importing import run
 from undoing import fill
 

@@ -69,7 +69,7 @@ TEST(poison, full_list_drops_its_oldest_entry)
     occupy(sim, leader, false, 1);
     for (uint32_t i = 0; i < POISON_MAX; i++) {
         EXPECT_TEXT(get(sim, leader + 1), CRASHED);
-        sim_poison_announce(sim->nodes[leader].core, (char[]){(char)('A' + i), 0}, false);
+        sim_poison_announce(sim->nodes[(leader + 2) % 3].core, (char[]){(char)('A' + i), 0}, false);
         sim_run_for(sim, 50);
     }
     EXPECT_TEXT(get(sim, leader + 1), NIL);

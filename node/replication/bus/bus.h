@@ -34,7 +34,7 @@ enum bus_type {
     BUS_TWOPC,
     BUS_TOPOLOGY,
     BUS_HISTORY,
-    BUS_UNBLOCK = 15 /* KV.CRASHES UNBLOCK, within one node. It has no body. */
+    BUS_POISON = 15
 };
 
 struct bus_message {

@@ -1,6 +1,8 @@
 #include "node/replication/forwarding/poison.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/map/shard_map.h"
+#include "node/replication/bus/bus.h"
 #include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
 #include "node/runtime/logger.h"
@@ -11,6 +13,7 @@ enum { AT_SIZE = 8, AT_NODE = 16, AT_LEFT = 24, AT_SUSPECT = 28, AT_NAME = 32 };
 STATIC_CHECK(AT_NAME + FINGERPRINT_NAME_SIZE == POISON_ENTRY_SIZE, "the name ends the entry");
 STATIC_CHECK(POISON_ENTRY_SIZE <= EXIT_POISON_SIZE, "an exit record holds an entry");
 
+#define SPREAD_MS 60000u  /* An entry is passed on again once it has been extended by this much. */
 #define SENDER UINT64_MAX /* In place of a node's id. */
 
 /* ---- the encoding ----------------------------------------------------------------------------- */
@@ -41,6 +44,54 @@ static bool decode(const uint8_t *bytes, uint64_t now_ms, struct poison_entry *e
     return entry->fingerprint.size > 0 && (!entry->is_suspect || entry->node == SENDER);
 }
 
+/* Encodes @entry as a confirmed one about @node. */
+static struct slice encode_known(const struct core *core, const struct poison_entry *entry,
+                                 uint64_t node, uint8_t bytes[POISON_ENTRY_SIZE])
+{
+    poison_encode(&entry->fingerprint, false, bytes);
+    put_u64(bytes + AT_NODE, node);
+    put_u32(bytes + AT_LEFT, (uint32_t)(entry->until_ms - core->now_ms));
+    return slice_of(bytes, POISON_ENTRY_SIZE);
+}
+
+/* ---- sending ---------------------------------------------------------------------------------- */
+
+static void send_to(struct core *core, struct peer *peer, struct slice body)
+{
+    /* A full queue has other frames that clear a suspect, and that of a new connection is empty. */
+    if (peer->is_connected && peer->level >= WIRE_LEVEL_FINALIZE)
+        (void)peer_send(core->peers, peer, WIRE_POISON, body);
+}
+
+static void send_to_peers(struct core *core, struct slice body)
+{
+    for (uint32_t i = 0; i < core->peers->count; i++) send_to(core, &core->peers->list[i], body);
+    core->more = true;
+}
+
+static void send_to_local_cores(struct core *core, struct slice body)
+{
+    if (!core->shard->is_sharded) return;
+    struct bus_address to = bus_self(core);
+    for (to.shard = 0; to.shard < SHARDS_MAX; to.shard++) {
+        if (to.shard != core->shard->id) bus_send(core, to, BUS_POISON, body);
+    }
+    core->more = true;
+}
+
+/* Floods all cores of the cluster, because other shards may execute the request too, as they do a search. */
+static void spread(struct core *core, struct poison_entry *entry)
+{
+    uint8_t bytes[POISON_ENTRY_SIZE];
+    if (entry->until_ms < entry->spread_until_ms + SPREAD_MS ||
+        entry->until_ms < core->now_ms + SPREAD_MS)
+        return;
+    entry->spread_until_ms = entry->until_ms;
+    send_to_peers(core, encode_known(core, entry, entry->node, bytes));
+    send_to_local_cores(core,
+                        encode_known(core, entry, 0, bytes)); /* Each shard has its own ids. */
+}
+
 /* ---- the list --------------------------------------------------------------------------------- */
 
 static void remove_at(struct core *core, uint32_t at)
@@ -62,14 +113,25 @@ static void add(struct core *core, const struct poison_entry *entry)
         if (entry->node != 0) known->node = entry->node;
         return;
     }
-    if (poison->count == POISON_MAX) remove_at(core, 0);
-    poison->list[poison->count++] = *entry;
+
+    const bool is_full = poison->count == POISON_MAX;
+    if (is_full) remove_at(core, 0);
+    struct poison_entry *added = &poison->list[poison->count++];
+    *added = *entry;
+    /* Entries that displace each other would be new forever, and flood without end. */
+    if (is_full) added->spread_until_ms = added->until_ms;
     core->filters |= FILTER_POISON;
+}
+
+static void clear(struct core *core)
+{
+    while (core->poison->count > 0) remove_at(core, core->poison->count - 1);
 }
 
 void poison_clear(struct core *core)
 {
-    while (core->poison->count > 0) remove_at(core, core->poison->count - 1);
+    clear(core);
+    send_to_local_cores(core, slice_text(""));
 }
 
 static const struct peer *victim_of(struct core *core, const struct poison_entry *entry)
@@ -114,8 +176,12 @@ COLD void poison_tick(struct core *core)
         struct poison_entry *entry = &core->poison->list[i];
         if (!update(core, entry)) {
             remove_at(core, i);
-        } else if (!entry->is_logged && poison_is_active(core, entry)) {
-            const struct peer *peer = victim_of(core, entry);
+            continue;
+        }
+
+        const struct peer *peer = victim_of(core, entry);
+        if (!entry->is_suspect || peer == NULL || !peer->is_connected) spread(core, entry);
+        if (!entry->is_logged && poison_is_active(core, entry)) {
             entry->is_logged = true;
             logger_write(core, CONFIG_WARN, "request_blocked",
                          "a '%s' request has crashed or hung %s: identical requests are blocked",
@@ -160,18 +226,9 @@ void poison_start(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     }
 }
 
-static void send_to(struct core *core, struct peer *peer, struct slice body)
-{
-    /* A full queue has other frames that clear a suspect, and that of a new connection is empty. */
-    if (peer->is_connected && peer->level >= WIRE_LEVEL_FINALIZE)
-        (void)peer_send(core->peers, peer, WIRE_POISON, body);
-}
-
 void poison_retract(struct core *core)
 {
-    for (uint32_t i = 0; i < core->peers->count; i++)
-        send_to(core, &core->peers->list[i], slice_text(""));
-    core->more = true;
+    send_to_peers(core, slice_text(""));
 }
 
 void poison_share(struct core *core, struct peer *peer)
@@ -180,11 +237,7 @@ void poison_share(struct core *core, struct peer *peer)
     for (uint32_t i = 0; i < core->poison->count; i++) {
         uint8_t bytes[POISON_ENTRY_SIZE];
         const struct poison_entry *entry = &core->poison->list[i];
-        if (entry->is_suspect) continue;
-        poison_encode(&entry->fingerprint, false, bytes);
-        put_u64(bytes + AT_NODE, entry->node);
-        put_u32(bytes + AT_LEFT, (uint32_t)(entry->until_ms - core->now_ms));
-        send_to(core, peer, slice_of(bytes, sizeof bytes));
+        if (!entry->is_suspect) send_to(core, peer, encode_known(core, entry, entry->node, bytes));
     }
 }
 
@@ -204,5 +257,15 @@ COLD enum err poison_receive(struct core *core, const struct wire_frame *frame)
     entry.received_count = peer->received_count;
     entry.process = peer_process(&peer->identity);
     add(core, &entry);
+    poison_tick(core); /* The client may retry at once. */
     return OK;
+}
+
+COLD void poison_receive_local(struct core *core, struct slice body)
+{
+    struct poison_entry entry;
+    if (body.size == 0) clear(core);
+    if (body.size != POISON_ENTRY_SIZE || !decode(body.data, core->now_ms, &entry)) return;
+    add(core, &entry);
+    poison_tick(core);
 }

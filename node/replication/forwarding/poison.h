@@ -3,7 +3,8 @@
  * A replica that crashes sends the request's fingerprint to its peers. They reject equal requests, whoever resends
  * them, until that replica has been back for POISON_MS. A process that is killed or loops forever cannot report, so the
  * host also announces a request as a *suspect* as soon as it occupies the event loop for long. Any later frame of the
- * same process clears a suspect, and a new process confirms it.
+ * same process clears a suspect, and a new process confirms it. Once a replica is gone, its entry
+ * spreads to all shards.
  *
  * The body of POISON is empty, or one entry:
  *
@@ -29,6 +30,7 @@ struct poison_entry {
     struct fingerprint fingerprint;
     uint64_t node; /* The replica that has crashed; 0: unknown. */
     uint64_t until_ms;
+    uint64_t spread_until_ms; /* until_ms when this core last passed the entry on. */
     bool is_logged;
 
     bool is_suspect;
@@ -54,6 +56,8 @@ void poison_start(struct core *core, uint64_t now_ms, uint64_t wall_ms);
 void poison_share(struct core *core, struct peer *peer);
 /* ERR_CORRUPT: the frame is malformed. */
 enum err poison_receive(struct core *core, const struct wire_frame *frame);
+/* Handles BUS_POISON, whose body is an entry, or empty for poison_clear(). */
+void poison_receive_local(struct core *core, struct slice body);
 
 /* The next two are needed only while FILTER_POISON is set. */
 void poison_tick(struct core *core);
@@ -61,6 +65,7 @@ bool poison_blocks(struct core *core, const struct command *command, const struc
                    uint32_t count);
 
 bool poison_is_active(struct core *core, const struct poison_entry *entry);
+/* Ends the blocks in all cores of this node. */
 void poison_clear(struct core *core);
 void poison_check(const struct core *core);
 

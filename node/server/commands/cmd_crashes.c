@@ -1,9 +1,6 @@
 /* cmd_crashes.c - KV.CRASHES: this node's unclean exits, and the end of the blocks that crashes have caused. */
 #include "node/commands/data/cmd_search.h"
 #include "node/engine/eval.h"
-#include "node/engine/shard.h"
-#include "node/metadata/map/shard_map.h"
-#include "node/replication/bus/bus.h"
 #include "node/replication/forwarding/poison.h"
 #include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
@@ -26,22 +23,12 @@ static void put_exits(struct eval *eval)
     }
 }
 
-static void unblock(struct core *core)
-{
-    poison_clear(core);
-    if (!core->shard->is_sharded) return;
-
-    struct bus_address to = bus_self(core);
-    for (to.shard = 0; to.shard < SHARDS_MAX; to.shard++)
-        bus_send(core, to, BUS_UNBLOCK, slice_text(""));
-}
-
 void cmd_kv_crashes(struct eval *eval)
 {
     if (eval->count == 1) {
         put_exits(eval);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "unblock")) {
-        unblock(eval->core);
+        poison_clear(eval->core);
         eval_ok(eval);
     } else {
         eval_syntax_error(eval);

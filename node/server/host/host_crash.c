@@ -167,7 +167,7 @@ static void on_deadline(int number)
     _exit(crash.exit_code);
 }
 
-static void report(const char *event, const char *cause, int exit_code, bool blames)
+static void report_crash(const char *event, const char *cause, int exit_code, bool blames)
 {
     if (self.is_crashing) return;
     self.is_crashing = true;
@@ -204,7 +204,7 @@ static void on_failure(const char *event, const char *text, void *const *stack, 
 {
     (void)depth;
     if (stack != NULL) {
-        report(event, text, EXIT_BUG, true);
+        report_crash(event, text, EXIT_BUG, true);
     } else {
         host_log_last(event, text, NULL);
     }
@@ -223,8 +223,8 @@ static void report_signal(const struct fatal_signal *fatal_signal, const siginfo
     /* The faulting address is left out, because a corrupt pointer may consist of a user's data. */
     (void)snprintf(cause, sizeof cause, "%s (code %d)%s", fatal_signal->name, info->si_code,
                    origin);
-    report("crash", cause, SIGNAL_EXIT_BASE + info->si_signo,
-           is_own && verdict != HOST_VERDICT_BLOCKED);
+    report_crash("crash", cause, SIGNAL_EXIT_BASE + info->si_signo,
+                 is_own && verdict != HOST_VERDICT_BLOCKED);
 }
 
 static void on_fatal_signal(int number, siginfo_t *info, void *context)
