@@ -392,8 +392,8 @@ MUTANTS = [
     (
         "jobs: two of them wait for each other",
         "node/engine/jobs/job_isolation.c",
-        "is_shared ? is_other_waiting ||",
-        "is_shared ? (is_other_waiting && false) ||",
+        "is_other_waiting ? holder",
+        "is_other_waiting && false ? holder",
         ["sim --jobs"],
     ),
     (

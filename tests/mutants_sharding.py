@@ -178,8 +178,8 @@ MUTANTS = [
     (
         "shards, two-phase commit: a follower reads past an intent",
         "node/engine/locks/intents.c",
-        "if (candidates != 0) wake_waiters(shard);",
-        "if (candidates != 0) wake_waiters(shard);\n    if (replica_role(shard->replica) != REPLICA_LEADER) return;",
+        "if (candidates != 0) lock_waiter_note_resolution(shard);",
+        "if (candidates != 0) lock_waiter_note_resolution(shard);\n    if (replica_role(shard->replica) != REPLICA_LEADER) return;",
         ["scenarios twopc.no_replica_reads"],
     ),
     (

@@ -25,8 +25,8 @@ MUTANTS = [
     (
         "sharing: readers starve a plain write",
         "node/engine/locks/lock_queue.c",
-        "(lock->has_waiter && lock->job",
-        "(false && lock->job",
+        "lock->job == NULL || job_conflicts(",
+        "lock->job != NULL && job_conflicts(",
         ["scenarios twopc_sharing.overlapping"],
     ),
     (
@@ -38,9 +38,9 @@ MUTANTS = [
     ),
     (
         "sharing: a plain write ignores read locks",
-        "node/engine/locks/lock_manager.c",
-        "check_command(eval, key, true)",
-        "check_command(eval, key, false)",
+        "node/engine/slots/ownership_guard.c",
+        "lock_request_of(eval, key, writes)",
+        "lock_request_of(eval, key, writes && false)",
         ["scenarios twopc_sharing.read_lock_in_doubt"],
     ),
     (

@@ -1,7 +1,9 @@
 #include "node/engine/distributed.h"
 
+#include "node/engine/jobs/job_admission.h"
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/slots/ownership_inner.h"
 #include "node/lua/script.h"
 #include "node/runtime/context.h"
@@ -10,9 +12,6 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define STARVED_MS 20u
-#define COPY_STARVED_MS                                                                            \
-    1000u /* For RENAME and SWAPDB, which a distributed job executes by copying. */
 #define DELAY_MS_MAX 50u
 #define RESOLUTION_MS 1000u /* After an election, for finding the leader and resolving intents. */
 #define WORKER_FACTOR 15u   /* As for a leader: see node/replication/forwarding/workers.h. */
@@ -31,6 +30,7 @@ void distributed_forget(struct session *session)
 {
     struct head_restart *restart = session->head.task.restart;
     CHECK(!restart->read.is_admitted);
+    lock_waiter_leave(session);
     *restart = (struct head_restart){.contended = restart->contended};
 }
 
@@ -62,12 +62,30 @@ static uint64_t next_priority(struct shard *shard)
     return shard->distributed.last_priority = now > next ? now : next;
 }
 
+uint64_t distributed_age(struct shard *shard, struct session *session)
+{
+    struct head_restart *restart = distributed_restart_of(session);
+    if (restart->priority == 0 || restart->needs_priority) restart->priority = next_priority(shard);
+    restart->needs_priority = false;
+    return restart->priority;
+}
+
+/* The clock has advanced to any plausible age, but does not order those within a millisecond. */
+void distributed_note_age(struct shard *shard, uint64_t age)
+{
+    const uint64_t own = age - age % SHARDS_MAX + shard->id;
+    if (own > shard->distributed.last_priority &&
+        age >> DISTRIBUTED_PRIORITY_SHIFT <= distributed_clock_ms(shard, 0))
+        shard->distributed.last_priority = own;
+}
+
 COLD void distributed_promote(struct eval *eval)
 {
     struct shard *shard = eval->shard;
     struct head_task *head = &eval->session->head.task;
     struct head_restart *restart = distributed_restart_of(eval->session);
     job_drop(head->job);
+    lock_waiter_leave(eval->session); /* Its job queues by itself, with the same age. */
     if (restart->last_failure_ms - restart->first_failure_ms >= timeout_ms(eval)) {
         shard->distributed.stats.failure_count++;
         eval->waits = false;
@@ -83,34 +101,14 @@ COLD void distributed_promote(struct eval *eval)
         return;
     }
     head->is_unsliced = head->is_large = head->needs_write_set = false;
-    head->ended_count = head->dropped_count = 0;
     head->held_databases = restart->held_databases;
     write_set_promote(eval);
     if (eval->is_local) return; /* The command now goes to the leader. */
     restart->is_distributed = true;
-    restart->is_starved = false;
     restart->is_shared = (eval->command->flags & CMD_WRITE) == 0;
     restart->ownership_revision = shard->ownership->marker_revision;
-    if (restart->priority == 0) restart->promoted_ms = eval->core->now_ms;
-    if (restart->priority == 0 || restart->needs_priority) restart->priority = next_priority(shard);
-    restart->needs_priority = false;
-}
-
-/* A command on one key gets its turn whenever the lock changes hands (lock_queue.c). */
-static bool may_starve(const struct eval *eval)
-{
-    const struct command *command = eval->command;
-    if (eval->is_local || eval->session->head.slots.is_partial) return false;
-    if (command->kind != COMMAND_ORDINARY) return command->kind != COMMAND_ACL_CHANGE;
-    if ((command->flags & (CMD_LOCAL | CMD_ALONE | CMD_FORWARDED | CMD_SCANS)) != 0) return false;
-    return command->key_first != command->key_last || command->key_first == 0 ||
-           command->key_count_arg != 0 || eval->session->head.task.is_long;
-}
-
-static uint64_t patience_ms(const struct command *command)
-{
-    const bool copies = command->plan == PLAN_RENAME || command->plan == PLAN_SWAPDB;
-    return copies ? COPY_STARVED_MS : STARVED_MS;
+    if (restart->promoted_ms == 0) restart->promoted_ms = eval->core->now_ms;
+    (void)distributed_age(shard, eval->session); /* Its job reads it from the restart state. */
 }
 
 COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
@@ -130,11 +128,10 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
         eval->waits = false;
         eval_error(eval, "CLUSTERDOWN a key is locked by a transaction whose coordinator shard is "
                          "not available: the command was not executed, try again later");
-    } else if (!is_in_doubt && now_ms - restart->locked_ms >= patience_ms(eval->command) &&
-               may_starve(eval) && !restart->cannot_queue && !restart->is_distributed &&
-               shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX / 2) {
+    } else if (!is_in_doubt && traits_has(eval->command, TRAIT_BATCH) && !eval->is_local &&
+               !restart->is_distributed) {
+        /* A batch spans shards anyway, and only its job gives up in time (lock_queue_is_overdue()). */
         distributed_promote(eval);
-        restart->is_starved = true;
     }
 }
 
@@ -163,13 +160,6 @@ void distributed_unpark(struct core *core, struct session *session)
     session->is_parked = false;
     list_remove(&session->ready);
     list_append(run_queue, &session->ready);
-}
-
-void distributed_admit_next(struct shard *shard)
-{
-    struct list *queue = &shard->jobs.unadmitted;
-    if (!list_empty(queue))
-        distributed_unpark(shard->core, LIST_ITEM(queue->next, struct session, ready));
 }
 
 /* Returns how long the command of @session has been distributed, or 0 if it cannot be demoted. */
@@ -208,8 +198,8 @@ COLD void distributed_note_abandoned(const struct job *job)
         other->eval.session->head.is_demoted = restart->needs_priority = true;
         job_abort(other);
     }
-    demote_parked(shard, &shard->jobs.unadmitted, limit_ms);
     demote_parked(shard, &shard->distributed.reads.queue, limit_ms);
+    lock_waiter_demote_all(shard, limit_ms);
 }
 
 bool distributed_may_begin(struct eval *eval)
@@ -220,6 +210,7 @@ bool distributed_may_begin(struct eval *eval)
     struct head_restart *restart = head->restart;
     if (restart->ownership_revision != shard->ownership->marker_revision) {
         restart->is_distributed = head->is_long = false;
+        lock_waiter_leave(eval->session);
         eval->core->more = true;
         return eval_defer(eval, WAIT_RUNNING);
     }
@@ -230,11 +221,9 @@ bool distributed_may_begin(struct eval *eval)
         return eval_defer(eval, has_failed ? WAIT_SHARD_DOWN : WAIT_LOCK);
     }
     if (!read_admission_request(eval)) return false;
-    if (shard->distributed.coordinator_count < DISTRIBUTED_COORDINATORS_MAX)
-        return !ownership_is_paused(shard) || eval_defer(eval, WAIT_MIGRATION);
     /* The command holds no locks yet, so it can wait for any time. */
-    distributed_park(&shard->jobs.unadmitted, eval->session);
-    return false;
+    if (!job_admission_request(eval, JOB_POOL_COORDINATORS)) return false;
+    return !ownership_is_paused(shard) || eval_defer(eval, WAIT_MIGRATION);
 }
 
 void distributed_back_off(struct shard *shard, struct session *session, uint8_t failed_shard)

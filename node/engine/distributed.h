@@ -3,8 +3,7 @@
  *
  * Every command first runs inline. One that needs a key of another shard is rolled back and promoted: it continues as
  * a distributed job (job.h), the coordinator of a transaction. If that job is dropped, the command runs inline again,
- * since the slots may have moved. A command that distributed jobs keep waiting is promoted too, so that it queues for
- * its locks like them. */
+ * since the slots may have moved. */
 #ifndef KV_ENGINE_DISTRIBUTED_H
 #define KV_ENGINE_DISTRIBUTED_H
 
@@ -33,12 +32,11 @@ struct shard;
 /* What a command has learned from its earlier attempts. */
 struct head_restart {
     struct buf contended; /* Keys that its next job locks first: u8 stored database, sized key. */
+    struct lock_waiter *waiter; /* lock_waiter.h; may be NULL. */
     bool is_distributed;
     bool is_shared;              /* Its distributed job only reads. */
-    bool is_starved;             /* It was promoted only to queue for a lock. */
-    bool cannot_queue;           /* It has a part that no distributed job can execute. */
     uint8_t failed_shard;        /* The one that was unavailable last. */
-    uint64_t priority;           /* The lower one wins a lock conflict; 0: none yet. */
+    uint64_t priority;           /* Its age: the lower one wins a conflict; 0: none yet. */
     uint64_t ownership_revision; /* Of the shard's slots, at the promotion. */
     uint64_t locked_ms;          /* Since when it waits for a lock; 0: it does not. */
     uint64_t in_doubt_ms;        /* The same for an intent that has lost its coordinator. */
@@ -116,8 +114,10 @@ void distributed_promote(struct eval *eval);
 void distributed_wait(struct eval *eval, bool is_in_doubt);
 /* False if the promoted command @eval cannot start its job now. */
 bool distributed_may_begin(struct eval *eval);
-/* Call when a coordinator has ended: the oldest command that waits to become one may run. */
-void distributed_admit_next(struct shard *shard);
+/* Returns the age of the command of @session, which gets one now if necessary. */
+uint64_t distributed_age(struct shard *shard, struct session *session);
+/* A job of this @age has started, so commands that get their age later are younger. */
+void distributed_note_age(struct shard *shard, uint64_t age);
 /* Call when the command of @job ends before the job does. Like departure_demote_others(), for lock queues. */
 void distributed_note_abandoned(const struct job *job);
 /* Parks @session in @queue, which is in the order of age. */

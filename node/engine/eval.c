@@ -78,7 +78,7 @@ static COLD bool waits_for_roll_forward(struct eval *eval, struct slice key)
     if (eval->shard->snapshot != NULL) return false; /* See job_snapshot_admits_key(). */
     if ((lock_check_read(eval, key) & LOCK_BY_ROLL_FORWARD) == 0) return false;
     if (eval->write_set == NULL || !eval->write_set->is_stale)
-        lock_wait(eval, LOCK_BY_ROLL_FORWARD);
+        lock_wait_to_read(eval, key, LOCK_BY_ROLL_FORWARD);
     if (eval->job != NULL) job_exit_if_aborted(eval->job);
     if (eval->task == NULL) return true;
     eval_defer(eval, WAIT_LOCK);
@@ -262,8 +262,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     if (eval->overflows) return; /* It will be undone. */
     if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL)
-        jobs->is_hit |= lock_check_write(eval->shard, eval->job, space_database(effect.space),
-                                         effect.key) != 0;
+        lock_note_write(eval, space_database(effect.space), effect.key);
     if (replaces) {
         gc_replace(eval->shard, &effect);
     } else if (built != NULL && batches_open_empty(batches) && !jobs->is_hit) {

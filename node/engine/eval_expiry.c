@@ -19,10 +19,11 @@ static COLD bool is_stamped(const struct shard *shard, uint64_t expiry_ms)
 }
 
 /* The @holders of an expired key may renew it, so the command must not report it as gone. */
-static COLD void await_holders(struct eval *eval, uint32_t holders)
+static COLD void await_holders(struct eval *eval, const struct lock_request *request,
+                               uint32_t holders)
 {
     /* A part of a write set is stale already, and waits for the lock. */
-    if (eval->write_set == NULL || (holders & LOCK_BY_JOB) != 0) lock_wait(eval, holders);
+    if (eval->write_set == NULL || (holders & LOCK_BY_JOB) != 0) lock_wait(eval, request, holders);
 }
 
 /* The clock says that the key is gone. The delete goes into the log, so that no later leader, whose clock may be
@@ -58,7 +59,13 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
                                                     .expiry_ms = eval->is_local ? 0 : expiry_ms});
     }
     if (holders != 0) {
-        await_holders(eval, holders);
+        const bool awaits_time = !deletes && holders == LOCK_BY_JOB;
+        const struct lock_request request = {.access = LOCK_EXPIRE,
+                                             .scope = awaits_time ? LOCK_LOG_TIME : LOCK_KEY,
+                                             .database = space_database(effect.space),
+                                             .key = key,
+                                             .expiry_ms = eval->is_local ? 0 : expiry_ms};
+        await_holders(eval, &request, holders);
         return;
     }
     shard->expired_count += deletes;
@@ -74,7 +81,7 @@ void eval_note_expired(struct eval *eval, const struct keydir_info *info)
                                  ? lock_check_read(eval, info->key)
                                  : 0;
     if (holders != 0) {
-        lock_wait(eval, holders);
+        lock_wait_to_read(eval, info->key, holders);
     } else if (!eval->is_local && (hit.is_in_flight || hit.is_hidden)) {
         eval_saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
     } else if (eval->write_set != NULL) {
@@ -115,5 +122,5 @@ void eval_note_count(struct eval *eval)
     if (!eval->is_local) lock_wound_for_expiry(eval->shard, &request);
     uint32_t holders = lock_check(eval->shard, &request);
     if (eval->shard->jobs.running != NULL) holders &= LOCK_BY_JOB; /* It has awaited the intents. */
-    if (holders != 0) lock_wait(eval, holders);
+    if (holders != 0) lock_wait(eval, &request, holders);
 }

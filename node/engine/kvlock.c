@@ -1,6 +1,7 @@
 #include "node/engine/kvlock.h"
 
 #include "node/engine/eval.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_record.h"
 #include "node/runtime/context.h"
@@ -37,6 +38,7 @@ bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
     struct kvlocks *locks = eval->core->kvlocks;
     struct session *session = eval->session;
     struct kvlock_waiter *wait = session->head.lock;
+    lock_waiter_leave(session); /* A claim would keep a long script from releasing the lock. */
     if (wait == NULL) {
         if (locks->count >= KVLOCK_WAITERS_MAX) return false;
         struct kvlock_waiter *first = first_of(locks, eval->selected, name);

@@ -6,6 +6,7 @@
 #include "node/engine/distributed.h"
 #include "node/engine/jobs/job.h"
 #include "node/engine/kvlock.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/session/buffers.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -18,6 +19,7 @@ static NOINLINE void release_head(struct session *session)
     if (head->task.job != NULL) distributed_note_abandoned(head->task.job);
     job_drop(head->task.job);
     if (head->task.restart != NULL) {
+        lock_waiter_end(session);
         read_admission_release(&head->task.restart->read);
         buf_close(&head->task.restart->contended);
     }
@@ -71,6 +73,7 @@ void session_discard_input(struct session *session)
 
 void session_destroy(struct session *session)
 {
+    lock_waiter_end(session);
     list_remove(&session->ready);
     session->is_parked = false;
     end_head(session);

@@ -1,6 +1,9 @@
 #include "node/monitoring/wait_view.h"
 
+#include <stdio.h>
+
 #include "node/engine/blocking.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
 #include "node/session/session_route.h"
@@ -65,6 +68,10 @@ struct wait_event wait_view_current(const struct core *core, const struct sessio
 struct wait_event wait_view_describe(const struct core *core, const struct session *session)
 {
     struct wait_event event = wait_view_current(core, session);
+    const struct session *blocker = event.reason == WAIT_LOCK ? lock_waiter_blocker(session) : NULL;
+    if (blocker != NULL)
+        (void)snprintf(event.blocker, sizeof event.blocker, "%.*s", (int)sizeof event.blocker - 1,
+                       sessions_address(core->shard->core, blocker));
     for (char *at = event.blocker; *at != 0; at++) {
         if (*at <= ' ' || *at > '~') *at = '?';
     }

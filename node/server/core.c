@@ -8,6 +8,7 @@
 #include "node/config/config_shards.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/run/shard_run.h"
 #include "node/metrics/status.h"
@@ -364,7 +365,8 @@ static NOINLINE bool may_tick_late(const struct core *core)
 {
     return core->stage == CORE_RUNNING && replica_leader(core->shard->replica) != 0 &&
            list_empty(&core->sessions->ready) && list_empty(&core->forwarding->sessions) &&
-           core->blocking->place_count == 0 && core->sessions->output_limits.count == 0;
+           core->blocking->place_count == 0 && core->sessions->output_limits.count == 0 &&
+           !lock_waiter_exists(core->shard);
 }
 
 /* A node may have dozens of idle shards. They tick less often, and mostly when a heartbeat wakes them anyway. */

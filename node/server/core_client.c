@@ -4,6 +4,7 @@
 #include "node/commands/command.h"
 #include "node/commands/multi/txn.h"
 #include "node/engine/jobs/uploads.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/session_head.h"
 #include "node/engine/warm.h"
 #include "node/pubsub/push.h"
@@ -703,4 +704,5 @@ void core_tick_clients(struct core *core)
     drop_stale_uploads(core);
     backlog_tick(core);
     abandon_tick(core);
+    lock_waiter_tick(core->shard);
 }

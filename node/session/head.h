@@ -45,10 +45,7 @@ enum head_orphan {
 
 /* A command that runs as a task (task.h). */
 struct head_task {
-    struct job *job;      /* NULL: no job is running. */
-    uint64_t ended_count; /* The command does not start until this many jobs have ended. */
-    /* A command that hit a locked key is not retried until jobs.dropped_count reaches this. */
-    uint64_t dropped_count;
+    struct job *job;         /* NULL: no job is running. */
     bool is_long;            /* The command needs a job, and unless it is a search, the leader. */
     bool is_large;           /* The job also needs a delta. */
     bool needs_write_set;    /* The job needs a write set instead. */

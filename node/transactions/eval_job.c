@@ -121,10 +121,6 @@ static void run_unsliceable(struct eval *part)
         run_and_note_flush(part);
         return;
     }
-    if (job_is_distributed(job->job) && head->restart->is_starved) {
-        head->restart->cannot_queue = true;
-        task_exit(job, TASK_WAITS);
-    }
     if (job_is_distributed(job->job))
         task_fail(job, "ERR a transaction across shards cannot change functions or flush scripts: "
                        "nothing was changed, send that command separately");

@@ -143,7 +143,6 @@ static void write_metadata(struct collection *collection)
 
 static FLATTEN NOINLINE void finish(struct eval *eval)
 {
-    struct jobs *jobs = &eval->shard->jobs;
     /* This may pause, which is impossible once any metadata is written. */
     LIST_EACH(struct collection, collection, &eval->task->collections->listed, listed) {
         if (collection->staged != NULL ||
@@ -156,8 +155,7 @@ static FLATTEN NOINLINE void finish(struct eval *eval)
         if (!is_metadata_kept(collection)) {
             write_metadata(collection);
         } else if (eval->write_set == NULL) { /* Otherwise this task's job holds the key. */
-            jobs->is_hit |= lock_check_write(eval->shard, eval->job, collection->database,
-                                             collection->key) != 0;
+            lock_note_write(eval, collection->database, collection->key);
             jobs_note_use(eval->shard, collection->database, collection->key);
         }
     }

@@ -65,6 +65,34 @@ class SlicedWork(unittest.TestCase):
         for first in range(0, count, 1000):
             self.client.pipeline([("SET", f"page:{i}", "v", "PX", 1 + 4 * i) for i in range(first, first + 1000)])
 
+    def test_a_write_of_several_keys_waits_only_for_older_scripts(self):
+        keys, work = [f"runs:{i}" for i in range(4)], self.work_of(0.05)
+        scripts = [("EVAL", "redis.call('incr', KEYS[1])" + SPIN, 1, key, work + i * work // 7) for i, key in enumerate(keys)]
+        with repeating(self.node, *scripts):
+            wait_until("all scripts run", lambda: all(self.client.call("MGET", *keys)), PATIENCE)
+            for _ in range(5):
+                before, *_, after = self.client.pipeline(
+                    [("MGET", *keys), ("MULTI",), *(("INCRBY", key, 0) for key in keys), ("EXEC",)])
+                # One script of each key may end before EXEC arrives, and the next one is then older than it.
+                self.assertLessEqual(max(new - int(old) for old, new in zip(before, after, strict=True)), 3)
+
+    def test_a_long_write_does_not_overtake_a_waiting_one(self):
+        leader = self.cluster.leader()
+        holder, older, younger = (self.enterContext(leader.client(PATIENCE)) for _ in range(3))
+        holder_id = holder.call("CLIENT", "ID")
+        addresses = [client.call("CLIENT", "INFO").split(b" addr=")[1].split()[0] for client in (holder, older)]
+        holder.call("SET", "a", 1)
+        for client, command in ((holder, ("EVAL", "while true do end", 1, "a")), (older, ("DEL", "a", "b")),
+                                (younger, ("EVAL", "for _ = 1, 20000 do redis.call('incr', KEYS[1]) end", 1, "b"))):
+            client.send(*command)
+            # This takes longer than the younger script would.
+            leader.call("EVAL", "for _ = 1, 40000 do redis.call('incr', KEYS[1]) end", 1, "c", timeout=PATIENCE)
+        for address in addresses:
+            wait_until("the blocker is shown", lambda a=address: b" blocked-by=%s\n" % a in leader.call("CLIENT", "LIST"))
+        leader.call("CLIENT", "KILL", "ID", holder_id)
+        self.assertEqual((1, None), (older.read(), younger.read()))
+        self.assertEqual(b"20000", self.client.call("GET", "b"))
+
     def test_a_script_finds_every_key_that_it_has_listed_in_a_cache(self):
         script = ("local keys, count, found = redis.call('keys', '*'), redis.call('dbsize'), 0" + SPIN +
                   "for _, key in ipairs(keys) do found = found + redis.call('del', key) end return {#keys, count, found}")

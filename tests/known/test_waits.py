@@ -20,24 +20,6 @@ class Waits(Case):
         return client
 
 
-class Starvation(Waits):
-    def test_a_long_write_does_not_overtake_a_waiting_one(self):
-        cluster, client = self.single(script_time_limit=60_000)
-        (node,) = cluster.nodes
-        client.call("SET", "a", 1)
-        self.submit(node, "EVAL", "redis.call('get', KEYS[1]) while true do end", 1, "a")
-        older = self.submit(node, "DEL", "a", "b")
-        self.assertFalse(has_input(older, 0.5))
-
-        younger = self.submit(node, "EVAL", "for i = 1, 20000 do redis.call('incr', KEYS[1]) end", 1, "b")
-        has_input(younger, 20)
-        client.call("SCRIPT", "KILL")
-        older.read()
-        self.assertIsNone(younger.read())
-        with expected_failure("^None"):
-            self.assertEqual(client.call("GET", "b"), b"20000")
-
-
 class RestartedScript(Waits):
     def test_other_keys_stay_writable(self):
         cluster, client = self.single(script_time_limit=60_000)

@@ -75,11 +75,11 @@ TEST(flat_collections, a_stored_result_is_one_effect_and_needs_no_job)
     EXPECT_TEXT(ask("sunionstore out s"), ":500 "); /* This one also raises the cluster version. */
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         const uint64_t effects = shard()->effect_count;
-        const uint64_t jobs = shard()->jobs.ended_count;
+        const uint64_t jobs = shard()->jobs.created_count;
         EXPECT_TEXT(ask("%s", commands[i]), replies[i]);
         assert_true(is_flat("out"));
         EXPECT_EQ(shard()->effect_count, effects + 1);
-        EXPECT_EQ(shard()->jobs.ended_count, jobs);
+        EXPECT_EQ(shard()->jobs.created_count, jobs);
     }
     end();
 }

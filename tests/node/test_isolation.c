@@ -226,7 +226,7 @@ TEST(isolation, a_job_restarts_only_for_a_key_that_it_uses_and_has_not_declared)
     EXPECT_TEXT(ask("incr other"), ":1 ");
     EXPECT_TEXT(answer(1), ":2 ");
     EXPECT_TEXT(answer(2), ":101 ");
-    EXPECT_EQ(shard()->jobs.dropped_count, 1);
+    EXPECT_EQ(shard()->jobs.created_count, 1);
     EXPECT_TRUE(shard()->batches.recent == NULL);
     end();
 }
@@ -316,7 +316,7 @@ TEST(isolation, a_change_of_another_user_does_not_restart_a_job)
     begin_long(1, "redis.call('set', 'key', 'late')" LONG "return 1");
     EXPECT_TEXT(ask("acl setuser other on nopass"), "+OK ");
     EXPECT_TEXT(answer(1), ":1 ");
-    EXPECT_EQ(shard()->jobs.dropped_count, 1);
+    EXPECT_EQ(shard()->jobs.created_count, 1);
     end();
 }
 

@@ -385,13 +385,13 @@ TEST(gc, f31_a_field_that_was_gone_stays_gone_when_the_wall_clock_goes_back)
 TEST(gc, its_gc_tasks_count_toward_what_one_command_may_change_inline)
 {
     open_with_zset();
-    const uint64_t ended_count = shard()->jobs.ended_count;
+    const uint64_t created_count = shard()->jobs.created_count;
     post_many("del", "y", COMMAND_EFFECTS_MAX - 1, 1, 1);
     assert_string_equal(answer(0), ":0 ");
-    assert_int_equal(shard()->jobs.ended_count, ended_count);
+    assert_int_equal(shard()->jobs.created_count, created_count);
     post_many("del", "z", COMMAND_EFFECTS_MAX - 1, 1, 1);
     assert_string_equal(answer(0), ":1 ");
-    assert_int_equal(shard()->jobs.ended_count, ended_count + 1);
+    assert_int_equal(shard()->jobs.created_count, created_count + 1);
     close_with(0);
 }
 

@@ -277,7 +277,7 @@ TEST(nested, digests_of_a_transaction_are_sliced)
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 40);
     EXPECT_EQ(reply.nodes[40].kind, RESP_BULK);
-    EXPECT_EQ(fixture.core->shard->jobs.ended_count, 1);
+    EXPECT_EQ(fixture.core->shard->jobs.created_count, 1);
     resp_reply_close(&reply);
     buf_close(&line);
     fixture_close(&fixture);
@@ -311,7 +311,7 @@ TEST(nested, values_read_by_each_command_of_a_transaction_are_bounded)
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 20);
     EXPECT_EQ(reply.nodes[20].kind, RESP_BULK);
-    EXPECT_EQ(fixture.core->shard->jobs.ended_count, 1);
+    EXPECT_EQ(fixture.core->shard->jobs.created_count, 1);
     EXPECT_TEXT(fixture_say(&fixture, "GETRANGE big 1 2"), "$2\r\nvv\r\n");
     resp_reply_close(&reply);
     buf_close(&line);
@@ -333,7 +333,7 @@ TEST(nested, many_flushes_of_a_transaction_run_as_a_job)
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 60);
-    EXPECT_TRUE(fixture.core->shard->jobs.ended_count > 0);
+    EXPECT_TRUE(fixture.core->shard->jobs.created_count > 0);
     EXPECT_TEXT(fixture_say(&fixture, "EXISTS a\r\nEXISTS k"), ":0\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "FLUSHALL\r\nDBSIZE"), "+OK\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.ONCE id 1 SET a 1\r\nDBSIZE"), "+OK\r\n:0\r\n");

@@ -431,7 +431,8 @@ TEST(txn, long_walks_run_as_jobs)
         (void)snprintf(line, sizeof line, "MULTI\r\n%s\r\nEXEC\r\n", walks[i]);
         const char *wanted = "+OK\r\n+QUEUED\r\n*1\r\n*11000\r\n";
         EXPECT_TRUE(strncmp(fixture_ask_lines(&f, line), wanted, strlen(wanted)) == 0);
-        EXPECT_EQ(f.core->shard->jobs.ended_count, i + 1);
+        /* Each tries a snapshot first, and then takes locks. */
+        EXPECT_EQ(f.core->shard->jobs.created_count, 2 * (i + 1));
     }
     EXPECT_TRUE(strncmp(fixture_ask_lines(&f, "KEYS *\r\n"), "*11000\r\n", 8) == 0);
     fixture_close(&f);

@@ -148,7 +148,7 @@ TEST(txn_large, only_data_commands_take_very_many_arguments)
         EXPECT_BYTES(raw_answer(), replies[i], strlen(replies[i]));
         EXPECT_TEXT(raw("PING"), "+PONG\r\n");
     }
-    EXPECT_EQ(shard()->jobs.ended_count, 1);
+    EXPECT_EQ(shard()->jobs.created_count, 1);
     close_small();
 }
 

@@ -1,4 +1,6 @@
 /* Cross-shard transactions that wait: whom they delay, and in which order they get their locks. */
+#include "node/engine/eval.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/replication/bus/bus.h"
 #include "node/replication/membership/member_reconcile.h"
 #include "node/session/sessions.h"
@@ -174,6 +176,54 @@ TEST(twopc_contention, waiters_get_a_key_in_order_and_only_the_head_is_awake)
     end_script(script);
     for (uint32_t i = 0; i < COUNT(clients); i++)
         EXPECT_EQ(strtoul(receive(clients[i]) + 1, NULL, 10), i + 1);
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, commands_within_a_shard_and_across_shards_share_one_queue)
+{
+    static const char *const commands[] = {
+        "EVAL \"redis.call('incr', 'p') return redis.call('incr', '{p}n')\" 2 p {p}n",
+        "EVAL \"return redis.call('incr', '{p}n')\" 1 c",
+        "EVAL \"for _ = 1, 50000 do end return redis.call('incr', '{p}n')\" 1 {p}n",
+        "EVAL \"return redis.call('incr', '{p}n')\" 1 b"};
+    struct sim *sim = begin(53);
+    struct sim_session *clients[COUNT(commands)];
+    struct sim_session *script = begin_script(sim);
+    for (uint32_t i = 0; i < COUNT(commands); i++) {
+        clients[i] = scenario_connect(sim, 0);
+        sim_session_send(clients[i], "%s", commands[i]);
+        sim_run_for(sim, 50);
+    }
+    const struct jobs *jobs = &leader_of(sim, PARTICIPANT)->jobs;
+    EXPECT_EQ(jobs->distributed_count, 2);
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct session *blocker = lock_waiter_blocker(job_eval(jobs->list[i])->session);
+        EXPECT_EQ(blocker != NULL && lock_waiter_awaits_lock(blocker),
+                  job_is_distributed(jobs->list[i]));
+    }
+
+    end_script(script);
+    for (uint32_t i = 0; i < COUNT(commands); i++)
+        EXPECT_EQ(strtoul(receive(clients[i]) + 1, NULL, 10), i + 1);
+    scenario_end(sim);
+}
+
+/* The waiter finds out only in its second attempt that it needs the key of the transaction behind it. */
+TEST(twopc_contention, waiter_wounds_a_younger_transaction_that_waits_for_its_claim)
+{
+    struct sim *sim = begin(53);
+    struct sim_session *older = scenario_connect(sim, 0);
+    struct sim_session *younger = scenario_connect(sim, 0);
+    struct sim_session *script = begin_script(sim);
+    sim_session_send(older,
+                     "EVAL \"for _ = 1, 50000 do end return redis.call('incr', '{p}n')\" 1 p");
+    sim_run_for(sim, 50);
+    sim_session_send(younger,
+                     "EVAL \"return redis.call('incr', '{p}n') + redis.call('incr', 'p')\" 1 c");
+    sim_run_for(sim, 50);
+    end_script(script);
+    EXPECT_TEXT(receive(older), ":1\r\n");
+    EXPECT_TEXT(receive(younger), ":3\r\n");
     scenario_end(sim);
 }
 

@@ -156,18 +156,16 @@ TEST(mixed_exemption, a_pipelined_command_arrives_after_its_predecessor)
     assert_false(IS_EXEMPT(DELAY, .op = waiter));
 }
 
-TEST(mixed_exemption, only_a_write_of_several_keys_of_one_shard_is_known_to_starve)
+TEST(mixed_exemption, no_command_within_a_shard_may_wait_for_a_younger_one)
 {
     reset();
     struct mixed_op *several = add("del k", KEY_A | KEY_B, SHARD_0);
     struct mixed_op *single = add("del k", KEY_A, SHARD_0);
     struct mixed_op *read = add("mget k", KEY_A | KEY_B, SHARD_0);
-    several->causes.has_one_owner = single->causes.has_one_owner = read->causes.has_one_owner =
-        true;
     assert_false(IS_EXEMPT(DELAY, .op = several));
 
     (void)add_commit(KEY_A, SENT_MS + 1000);
-    assert_true(IS_EXEMPT(DELAY, .op = several));
+    assert_false(IS_EXEMPT(DELAY, .op = several));
     assert_false(IS_EXEMPT(DELAY, .op = single));
     assert_false(IS_EXEMPT(DELAY, .op = read));
 }

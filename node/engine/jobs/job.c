@@ -3,6 +3,7 @@
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/jobs/uploads.h"
 #include "node/engine/locks/lock_queue.h"
+#include "node/engine/locks/lock_waiter_inner.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
@@ -69,10 +70,10 @@ static void add_to_list(struct jobs *jobs, struct job *job)
     if (jobs->list == NULL) {
         jobs->list = mem_alloc(LIST_CAPACITY * sizeof(void *));
         list_init(&jobs->parked);
-        list_init(&jobs->unadmitted);
     }
     CHECK(jobs->count < LIST_CAPACITY);
     jobs->list[job->at = jobs->count++] = job;
+    jobs->created_count++;
     if (!distributed_is_promoted(head)) {
         job_make_scanned(job);
         return;
@@ -82,6 +83,27 @@ static void add_to_list(struct jobs *jobs, struct job *job)
     job->uses_table = true;
     jobs->distributed_count++;
     if (is_coordinator(job)) job->eval.shard->distributed.coordinator_count++;
+}
+
+/* A job has an age from its start, so it never yields to a command that arrives while it runs. */
+static void init_owner(struct job *job)
+{
+    struct shard *shard = job->eval.shard;
+    struct session *session = job->eval.session;
+    job->owner = (struct lock_owner){.session = session, .job = job, .age = job->priority};
+    list_init(&job->owner.followers);
+    list_init(&job->in_heads);
+    if (job_is_distributed(job)) {
+        distributed_note_age(shard, job->priority);
+        lock_waiter_leave(session);
+        return;
+    }
+
+    if (!job->reads_snapshot) job->owner.age = distributed_age(shard, session);
+    struct lock_waiter *waiter = lock_waiter_find(session);
+    /* A command that only checks the timeout of its wait for an intent gets here too. */
+    if (waiter != NULL) lock_waiter_wake(waiter);
+    job_admission_leave(session, JOB_POOL_FIRST);
 }
 
 static struct job *job_create(const struct eval *eval, void (*function)(struct eval *eval))
@@ -105,6 +127,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
                         .ran_ms = eval->core->now_ms};
     add_to_list(&shard->jobs, job);
     job_snapshot_create(job);
+    init_owner(job);
     job_isolation_open(job);
     job->eval.waits = false;
     job->eval.is_applied = false; /* Effects in flight get applied while the job pauses. */
@@ -146,23 +169,6 @@ static void unpark_all(struct core *core, struct list *sessions)
     LIST_EACH(struct session, session, sessions, ready) distributed_unpark(core, session);
 }
 
-void job_note_release(const struct job *job)
-{
-    struct core *core = job->eval.core;
-    struct jobs *jobs = &job->eval.shard->jobs;
-    jobs->dropped_count++;
-    core->more = true;
-    if (job_is_distributed(job)) {
-        jobs->ended_count++;
-        if (job->is_shared && job->has_waiter) jobs->open_turn = core->stats.turns_total + 2;
-    } else if (job->reads_snapshot) {
-        jobs->ended_count += job->is_complete;
-    } else if (job->task.end != TASK_LOCKED) {
-        jobs->ended_count++;
-        jobs->open_turn = core->stats.turns_total + 2;
-    }
-}
-
 void job_drop(struct job *job)
 {
     if (job == NULL) return;
@@ -177,8 +183,6 @@ void job_drop(struct job *job)
     head->job = NULL;
     if (job->task.end == TASK_LOCKED || job->abort == TASK_LOCKED) job_note_lost_conflict(job);
     job_unpark(job);
-    if (jobs->count == 0) unpark_all(shard->core, &jobs->unadmitted);
-    job_note_release(job);
     if (job_is_distributed(job)) {
         CHECK(jobs->distributed_count > 0);
         jobs->distributed_count--;
@@ -193,8 +197,10 @@ void job_drop(struct job *job)
         CHECK(shard->distributed.coordinator_count > 0);
         shard->distributed.coordinator_count--;
         read_admission_release(&head->restart->read);
-        distributed_admit_next(shard);
     }
+    job_admission_wake(shard);
+    /* The next command may not run beside jobs, which is what empties this list. */
+    if (jobs->count == 0) jobs->writes.size = 0;
     job_isolation_close(job);
     arena_close(&job->task.arena, &jobs->to_free);
     if (job_is_distributed(job)) {
@@ -210,24 +216,17 @@ void job_free(struct job *job)
     mem_free(job);
 }
 
-static bool may_begin(const struct eval *eval)
+static bool may_begin(struct eval *eval)
 {
-    const struct jobs *jobs = &eval->shard->jobs;
     if (distributed_is_promoted(&eval->session->head)) return true; /* The caller has checked. */
-    if (job_snapshot_is_wanted(eval))
-        return jobs->snapshot_count + jobs->distributed_snapshot_count < JOBS_SNAPSHOT_MAX;
-    if (jobs->count - jobs->distributed_count - jobs->snapshot_count == JOBS_MAX ||
-        jobs->ended_count < eval->session->head.task.ended_count)
-        return false;
-    eval->core->more = true;
-    return eval->core->stats.turns_total >= jobs->open_turn;
+    return job_admission_request(eval, job_snapshot_is_wanted(eval) ? JOB_POOL_SNAPSHOTS
+                                                                    : JOB_POOL_ORDINARY);
 }
 
 bool job_is_idle(struct job *job)
 {
     const uint64_t now_ms = job->eval.core->now_ms;
-    const bool awaits_lock = now_ms < job->poll_ms &&
-                             job->dropped_count == job->eval.shard->jobs.dropped_count;
+    const bool awaits_lock = now_ms < job->poll_ms && !list_empty(&job->in_heads);
     if (job_is_aborted(job) || !(job->is_asleep || job->is_queued || awaits_lock)) return false;
     if (awaits_lock) job->eval.shard->intents.has_waiters = true;
     if (awaits_lock || job->is_queued || job->is_timer_stopped)
@@ -263,6 +262,7 @@ static bool run_slice(struct job *job)
         job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
     job->poll_ms = 0;
+    list_remove(&job->in_heads);
     job_validate(job);
     if (!job_is_aborted(job)) {
         if (!may_run) return false;
@@ -306,7 +306,6 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct head_task *head = &eval->session->head.task;
     const struct head_task before = *head;
-    eval_defer(eval, WAIT_ADMISSION);
     if (head->job == NULL && may_begin(eval)) head->job = job_create(eval, function);
     if (head->job == NULL) return;
 
@@ -330,16 +329,11 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
         head->is_long = false;
     if (end == TASK_LARGE) head->is_large = true;
     if (end == TASK_LOCKED) eval_defer(eval, WAIT_LOCK);
-    /* The job releases its own locks while it waits, so there is no deadlock. */
-    if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
     if (end == TASK_LOCKED && !is_ordinary) head->restart->retry_ms = eval->core->now_ms + 1;
     job_drop(head->job);
     if (is_committed) roll_forward_refresh(eval->shard);
-    if (end == TASK_LOCKED && is_ordinary && eval->shard->jobs.distributed_count > 0) {
-        ownership_note_locked(eval, false);
-    } else if (end == TASK_LOCKED && is_ordinary && eval->shard->intents.databases != 0) {
-        ownership_distribute(eval); /* Only such a job's wait for an intent times out. */
-    }
+    /* The job has released its own locks, so there is no deadlock. */
+    if (end == TASK_LOCKED && is_ordinary) lock_waiter_defer(eval);
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;
@@ -533,7 +527,6 @@ void jobs_turn(struct shard *shard)
     if (is_due) {
         jobs->check_ms = now_ms + CHECK_INTERVAL_MS;
         unpark_all(shard->core, &jobs->parked);
-        unpark_all(shard->core, &jobs->unadmitted);
     }
     for (uint32_t i = is_due || !is_ready || jobs->has_aborted ? jobs->count : 0; i-- > 0;) {
         struct job *job = jobs->list[i];
@@ -549,11 +542,13 @@ void jobs_close(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;
     while (jobs->count > 0) job_drop(jobs->list[0]);
+    lock_waiter_close_all(shard);
     read_snapshots_close(shard);
     while (jobs->uploads != NULL) uploads_drop(jobs, jobs->uploads->session_id);
     while (jobs_have_memory_to_free(jobs)) free_some(jobs);
     buf_close(&jobs->keydirs_to_free);
     buf_close(&jobs->reads);
+    buf_close(&jobs->writes);
     mem_free(jobs->list);
     mem_free(jobs->untouched);
     jobs->list = NULL;

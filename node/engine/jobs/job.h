@@ -49,15 +49,15 @@ struct jobs {
         distributed_snapshot_count; /* Distributed jobs with a snapshot, which those exclude. */
     uint32_t scanned_count;         /* The jobs after these have all their locks in one table. */
     struct job *running;            /* The job whose slice is executing; NULL: none. */
-    /* Sessions whose jobs sleep, and those that wait to start a distributed job, oldest first. They run only once per
-     * check_ms, so that their commands can be canceled. Both are initialized along with the list of jobs. */
-    struct list parked, unadmitted;
+    /* Sessions whose jobs sleep. They run only once per check_ms, so that their commands can be canceled. It is
+     * initialized along with the list of jobs. */
+    struct list parked;
     uint64_t check_ms;
-    bool has_aborted; /* Since the last call of jobs_turn(). */
-    uint64_t ended_count;
-    uint64_t dropped_count; /* Jobs that ended, plus jobs that yielded to another job. */
-    /* No job starts before this iteration, so commands that waited for the last job run first. */
-    uint64_t open_turn;
+    bool has_aborted;             /* Since the last call of jobs_turn(). */
+    uint64_t created_count;       /* Each restart counts. */
+    struct lock_waiters *waiters; /* lock_waiter.h; NULL: nothing has waited yet. */
+    struct buf
+        writes; /* The first keys that the current command has changed, in the format of `reads`. */
     bool is_hit; /* The current command changed a locked key and must be rolled back. */
     struct arena_block *to_free; /* Task memory waiting to be freed. */
     struct buf keydirs_to_free;  /* Likewise: pointers to cleared keydirs. */
@@ -183,9 +183,6 @@ void job_exit_if_aborted(struct job *job);
 
 /* ---- job_isolation.c: what other commands may do ---------------------------------------------------------- */
 
-/* Rolls back the current command, which may be a job, and makes it wait until a job ends. */
-void jobs_make_wait(struct jobs *jobs);
-
 /* The stamp for a new entry. Followers expire keys by it, so it does not pass a job that pauses expiry. */
 static inline uint64_t jobs_stamp_ms(const struct jobs *jobs, struct moment now)
 {
@@ -198,7 +195,7 @@ void jobs_abort_timed(struct jobs *jobs);
 void jobs_note_read(struct shard *shard, uint32_t database, struct slice key);
 void jobs_note_time(struct jobs *jobs);
 /* Call when the current command ends. If it called TIME, it is ordered after the jobs with an earlier time. */
-void jobs_order_reads(struct shard *shard);
+void jobs_order_reads(struct eval *eval);
 /* @key counts as changed now, although no effect names it. */
 void jobs_note_use(struct shard *shard, uint32_t database, struct slice key);
 

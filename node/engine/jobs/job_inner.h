@@ -54,23 +54,24 @@ struct job {
     uint64_t executed_count;        /* The core's count of commands at its last slice. */
     uint64_t queued_us;             /* The time that it has left to other such jobs. */
 
-    uint32_t at; /* Its index in jobs.list. */
+    struct lock_owner owner; /* Its age is 0 if it has read a snapshot from the start. */
+    uint32_t at;             /* Its index in jobs.list. */
     bool is_asleep, is_complete;
     enum wait_reason wait; /* Why it has paused. */
     /* The remaining fields are for distributed jobs. */
-    uint64_t priority; /* 0: an ordinary job. */
+    uint64_t priority; /* Its age; 0: an ordinary job, which cannot be wounded. */
     bool is_shared;    /* It only reads. */
     bool uses_table;
     bool is_for_update; /* See lock_queue_set_for_update(). */
-    bool has_waiter;    /* A command that does not queue waits for one of its locks. */
     struct job_lock *locks;
     uint64_t locks_size;
     /* The number of keys that it queues for, and a bit for each of their databases. */
     uint32_t awaited_count, wanted_some;
     /* It is behind another job in a queue, and sleeps until it is the head. */
     bool is_queued;
-    /* It waits for a lock until jobs.dropped_count differs from this, or until poll_ms. */
-    uint64_t dropped_count, poll_ms;
+    /* It waits for a lock while it is in lock_waiters.heads, and checks for intents in doubt at poll_ms. */
+    struct list in_heads;
+    uint64_t poll_ms;
     uint64_t in_doubt_ms;
     uint64_t
         part_units; /* Of the slices that the current part of a batch has got after its first. */
@@ -103,8 +104,8 @@ void job_isolation_open(struct job *job);
 void job_isolation_close(struct job *job);
 /* A distributed job that only reads continues without its locks. */
 void job_release_locks(struct job *job);
-/* Wakes the commands that wait for the locks of @job. */
-void job_note_release(const struct job *job);
+/* The job has met a lock for which it cannot wait. */
+void job_abort_locked(struct job *job);
 /* Before a slice: aborts the job if something that it observed has changed, and advances its time. */
 void job_validate(struct job *job);
 /* Call after each slice except the last. */

@@ -3,6 +3,7 @@
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/locks/lock_queue.h"
+#include "node/engine/locks/lock_waiter_inner.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
@@ -274,27 +275,25 @@ void job_isolation_close(struct job *job)
         note_locked_keys(job);
     }
     lock_queue_release(job);
+    list_remove(&job->in_heads);
+    lock_waiter_release(job->eval.shard, &job->owner);
+    job->eval.core->more = true;
 }
 
 void job_release_locks(struct job *job)
 {
-    job_note_release(job);
     job_isolation_close(job);
     memset(job->held, 0, sizeof job->held);
     job->wanted_all = job->held_all = job->held_some = 0;
     job->expiries[0] = job->expiries[1] = 0;
-    job->has_waiter = job->has_read_clock = false;
+    job->has_read_clock = false;
 }
 
 /* ---- keys ------------------------------------------------------------------------------------------------ */
 
-void jobs_make_wait(struct jobs *jobs)
+void job_abort_locked(struct job *job)
 {
-    if (jobs->running != NULL) {
-        abort_as(jobs->running, TASK_LOCKED);
-    } else {
-        jobs->is_hit = true;
-    }
+    abort_as(job, TASK_LOCKED);
 }
 
 static bool is_flushed_after_job_time(const struct job *job, uint32_t database)
@@ -332,11 +331,16 @@ static void check_all_unchanged(struct job *job, uint32_t database)
         time_conflict(job, database, (struct slice){0});
 }
 
-static COLD void lock_conflict(struct job *job, uint32_t database, struct slice key)
+/* Aborts @job unless it may lock the key of @request. A distributed job has queued for the key already. */
+static void check_lock(struct job *job, const struct lock_request *request)
 {
-    if (job_is_aborted(job)) return;
-    abort_as(job, TASK_LOCKED);
-    (void)job_add_contended(job, database, key); /* The list only saves work. */
+    const uint32_t holders = lock_check(job->eval.shard, request);
+    struct lock_owner *older = job_is_distributed(job)
+                                   ? NULL
+                                   : lock_queue_find_older(job, request->database, request->key);
+    if ((holders == 0 && older == NULL) || job_is_aborted(job)) return;
+    lock_wait_in_job(job, request, holders, older);
+    (void)job_add_contended(job, request->database, request->key); /* The list only saves work. */
 }
 
 void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
@@ -352,7 +356,6 @@ void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mo
 
 bool job_lock_key_as(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
 {
-    struct shard *shard = job->eval.shard;
     const struct keydir *held = job->held[database];
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
     if (job->reads_snapshot) return job_snapshot_admits_key(job, database, key);
@@ -361,7 +364,7 @@ bool job_lock_key_as(struct job *job, uint32_t database, struct slice key, enum 
                                          .job = job,
                                          .database = database,
                                          .key = key};
-    if (lock_check(shard, &request) != 0) lock_conflict(job, database, key);
+    check_lock(job, &request);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
     const struct keydir_entry *entry = held != NULL ? keydir_find(held, key) : NULL;
@@ -416,50 +419,73 @@ uint32_t job_locked_databases(const struct job *job)
     return job->held_all;
 }
 
-/* A distributed transaction that restarts may run as an ordinary job first. It keeps its age even then, or it could
- * wound an older transaction in each attempt, which would never complete. */
-static bool is_younger(const struct job *job, const struct job *other)
+/* Returns the command to which the ordinary @job must yield instead of waiting for @database, or NULL. */
+static struct lock_owner *database_blocker(const struct job *job, uint32_t database)
 {
-    const struct head_restart *restart = job->eval.session->head.task.restart;
-    return restart != NULL && job_is_distributed(other) && restart->priority > other->priority;
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    struct lock_owner *blocker = lock_claims_find_older(job, database);
+    struct lock_owner *holder = NULL;
+    bool is_other_waiting = false;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        struct job *other = jobs->list[i];
+        if (other == job) continue;
+        const bool is_older = job_is_distributed(other) && other->owner.age < job->owner.age;
+        const uint32_t used = other->wanted_all |
+                              (is_older ? other->held_some | other->wanted_some : 0);
+        /* The youngest one is likely to end last, which saves restarts. */
+        if (has_bit(used, database) && (blocker == NULL || other->owner.age > blocker->age))
+            blocker = &other->owner;
+        if (holds_some(other, database)) holder = &other->owner;
+        is_other_waiting |= other->wanted_all != other->held_all;
+    }
+    return blocker == NULL && is_other_waiting ? holder : blocker;
+}
+
+/* Wounds the distributed jobs that hold keys of @database. True if any other job holds one. */
+static bool wound_for_database(const struct job *job, uint32_t database)
+{
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    bool is_held = false;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        if (jobs->list[i] == job || !holds_some(jobs->list[i], database)) continue;
+        lock_queue_wound(job->owner.age, jobs->list[i]);
+        is_held = true;
+    }
+    return is_held;
 }
 
 /* Only here does an ordinary job wait while it holds keys. One at a time may, and it wounds distributed jobs, so there
  * is no deadlock. */
 bool job_lock_database(struct job *job, uint32_t database)
 {
-    const struct jobs *jobs = &job->eval.shard->jobs;
-    bool is_shared = false;
-    bool is_other_waiting = false;
     if (job_snapshot_require_locks(job->eval.shard)) return false;
+    const bool has_lock = has_bit(job->held_all, database);
     if (job_is_distributed(job)) {
-        if (has_bit(job->held_all, database)) return true;
+        if (has_lock) return true;
         if (!lock_queue_request_database(job, database)) return false;
         check_all_unchanged(job, database);
         return true;
     }
-    for (uint32_t i = 0; i < jobs->count; i++) {
-        struct job *other = jobs->list[i];
-        if (other == job || (has_bit(job->held_all, database) && job_is_distributed(other)))
-            continue;
-        if (holds_some(other, database) && is_younger(job, other)) abort_as(job, TASK_LOCKED);
-        if (holds_some(other, database) && !job_is_aborted(job))
-            lock_queue_wound(job->priority, other);
-        if (has_bit(other->wanted_all, database)) abort_as(job, TASK_LOCKED);
-        is_shared |= holds_some(other, database);
-        is_other_waiting |= other->wanted_all != other->held_all;
-    }
-    const uint32_t holders = lock_check(job->eval.shard,
-                                        &(struct lock_request){.scope = LOCK_ANY_KEY,
-                                                               .is_for_update = true,
-                                                               .databases = 1u << database});
-    /* The intents of wounded jobs are about to be resolved. */
-    if (is_shared ? is_other_waiting || (holders & LOCK_BY_ROLL_FORWARD) != 0 : holders != 0)
-        abort_as(job, TASK_LOCKED);
     if (job_is_aborted(job)) return false;
+
+    const struct lock_request request = {
+        .scope = LOCK_ANY_KEY, .is_for_update = true, .databases = 1u << database};
+    struct lock_owner *blocker = has_lock ? NULL : database_blocker(job, database);
+    const bool is_shared = !has_lock && blocker == NULL && wound_for_database(job, database);
+    uint32_t holders = lock_check(job->eval.shard, &request);
+    /* The intents of wounded jobs are about to be resolved. */
+    if (is_shared) holders &= LOCK_BY_ROLL_FORWARD;
+    if (blocker != NULL || holders != 0) {
+        /* Each check of the timeout would otherwise repeat the job's work up to here. */
+        if (blocker == NULL && (holders & LOCK_BY_INTENT) != 0)
+            job->eval.session->head.task.held_databases |= (uint16_t)(1u << database);
+        lock_wait_in_job(job, &request, holders, blocker);
+        return false;
+    }
+
     job->wanted_all |= 1u << database;
     if (is_shared) return false;
-    if (!has_bit(job->held_all, database)) check_all_unchanged(job, database);
+    if (!has_lock) check_all_unchanged(job, database);
     job->held_all |= 1u << database;
     job->held_some |= 1u << database;
     return !job_is_aborted(job);
@@ -575,26 +601,33 @@ void jobs_note_time(struct jobs *jobs)
     }
 }
 
-static bool is_needed_by_earlier_job(const struct jobs *jobs, uint32_t database, struct slice key)
+static struct job *find_earlier_job(const struct jobs *jobs, uint32_t database, struct slice key)
 {
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
-        const struct job *job = jobs->list[i];
-        if (job->is_time_fixed && (key.size == 0 || job_holds(job, database, key))) return true;
+        struct job *job = jobs->list[i];
+        if (job->is_time_fixed && (key.size == 0 || job_holds(job, database, key))) return job;
     }
-    return false;
+    return NULL;
 }
 
 /* A script that saw a key without the job's write is ordered before the job, and must not have a later time. So the
  * script waits for a job that has locked the key, and a job that accesses the key afterwards has a conflict. */
-void jobs_order_reads(struct shard *shard)
+void jobs_order_reads(struct eval *eval)
 {
+    struct shard *shard = eval->shard;
     struct jobs *jobs = &shard->jobs;
     struct reader reader = reader_of(buf_slice(&jobs->reads));
     while (jobs->has_called_time && !jobs->is_hit && reader.at != reader.end) {
         const uint32_t database = reader_u8(&reader);
         const struct slice key = reader_sized(&reader);
-        jobs->is_hit = is_needed_by_earlier_job(jobs, database, key);
-        if (!jobs->is_hit) jobs_note_use(shard, database, key);
+        struct job *earlier = find_earlier_job(jobs, database, key);
+        if (earlier == NULL) {
+            jobs_note_use(shard, database, key);
+        } else {
+            const struct lock_request request = {
+                .access = LOCK_WRITE, .database = database, .key = key};
+            lock_wait_inline(eval, &request, LOCK_BY_JOB, &earlier->owner);
+        }
     }
     jobs->has_called_time = false;
     buf_close(&jobs->reads);

@@ -3,6 +3,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/view.h"
 #include "storage/store_past.h"
 
@@ -86,6 +87,7 @@ void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot)
     CHECK(job->reads_snapshot);
     CHECK(job->snapshot == NULL);
 
+    lock_waiter_leave(job->eval.session); /* No write waits for a snapshot. */
     shard->snapshot = job->snapshot = snapshot;
     shard->snapshots.read_count++;
     job->eval.is_local = true;

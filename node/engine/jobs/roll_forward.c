@@ -4,6 +4,7 @@
 
 #include "node/engine/blocking.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
@@ -44,8 +45,7 @@ void roll_forward_refresh(struct shard *shard)
         jobs->roll_forward = roll_forward;
     } else if (jobs->roll_forward != NULL) {
         jobs->roll_forward = NULL;
-        jobs->ended_count++;
-        jobs->dropped_count++;
+        lock_waiter_note_rolled_forward(shard);
         roll_forward_close(roll_forward);
         if (shard->was_ready) blocking_signal_all(shard);
         shard->core->more = true;

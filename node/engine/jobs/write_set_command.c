@@ -1,10 +1,9 @@
 /* write_set_command.c - restarts a command as a job with a write set, and runs its function there. See write_set.h. */
+#include "node/engine/jobs/job_admission.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
-
-#define WRITE_SETS_MAX (JOBS_MAX - 2) /* The other jobs are left to collection commands. */
 
 bool write_set_may_promote(const struct eval *eval)
 {
@@ -32,12 +31,9 @@ bool write_set_is_promoted(const struct eval *eval)
 
 static bool may_begin(struct eval *eval)
 {
-    const struct shard *shard = eval->shard;
     if (distributed_is_promoted(&eval->session->head)) return distributed_may_begin(eval);
-    const uint32_t reader_count = shard->jobs.snapshot_write_set_count;
-    if (job_snapshot_is_wanted(eval)) return reader_count < WRITE_SETS_MAX;
-    return shard->jobs.write_set_count - shard->distributed.write_set_count - reader_count <
-           WRITE_SETS_MAX;
+    return job_admission_request(eval, job_snapshot_is_wanted(eval) ? JOB_POOL_SNAPSHOT_WRITE_SETS
+                                                                    : JOB_POOL_WRITE_SETS);
 }
 
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))

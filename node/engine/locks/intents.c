@@ -2,6 +2,7 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
 #include "storage/store_disk.h"
@@ -22,19 +23,12 @@ bool intents_are_in_flight(const struct shard *shard, uint32_t database)
     return shard->intents.put_batches[database] > shard->batches.retired_number;
 }
 
-static void wake_waiters(struct shard *shard)
-{
-    shard->jobs.ended_count++;
-    shard->jobs.dropped_count++;
-    if (shard->intents.has_waiters) shard->core->more = true;
-}
-
 NOINLINE void intents_refresh(struct shard *shard)
 {
     struct intents *intents = &shard->intents;
     const uint32_t spaces = store_spaces(shard->store)->made & ~SPACES_OF_KEYS;
     uint32_t candidates = intents->databases;
-    if (candidates != 0) wake_waiters(shard);
+    if (candidates != 0) lock_waiter_note_resolution(shard);
     /* A leader has logged all newer intents itself. */
     if (!shard->was_ready || replica_term(shard->replica) != shard->term) {
         SPACES_EACH(space, spaces) candidates |= 1u << space_database(space);
@@ -259,5 +253,5 @@ void intents_resolve(struct shard *shard, const struct intent_id *id, const stru
         mark_garbage(shard, EFFECT_PUT, &intent->prewrite);
         if (commits) write_set_apply(shard, intent->effects);
     }
-    wake_waiters(shard);
+    lock_waiter_note_resolution(shard);
 }

@@ -2,10 +2,11 @@
 
 #include "node/engine/databases.h"
 #include "node/engine/jobs/job_inner.h"
-#include "node/engine/locks/lock_inner.h"
+#include "node/engine/locks/lock_waiter_inner.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
 #include "node/engine/locks/lock_queue.h"
+#include "storage/store_past.h"
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -14,31 +15,24 @@ static bool has_bit(uint32_t databases, uint32_t database)
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-/* Sets job.has_waiter in the jobs that keep @own, which may be NULL, from @key in @mode. True if there is one. */
-static bool note_conflicts(const struct shard *shard, const struct job *own, uint32_t database,
-                           struct slice key, enum lock_mode mode)
+/* Returns a job that keeps @own, which may be NULL, from @key in @mode. NULL: none. */
+static struct job *find_conflict(const struct shard *shard, const struct job *own,
+                                 uint32_t database, struct slice key, enum lock_mode mode)
 {
     const struct jobs *jobs = &shard->jobs;
-    bool is_held = false;
-    if (jobs->distributed_count > 0)
-        is_held = lock_queue_note_conflicts(shard, own, database, key, mode);
-
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         struct job *job = jobs->list[i];
         if (!job_conflicts(job, own)) continue;
 
-        /* New jobs would starve one that waits for the whole database. */
+        /* Younger jobs would starve one that waits for the whole database. */
         if (has_bit(job->wanted_all, database) && own != NULL && !job_is_distributed(own) &&
-            !has_bit(own->held_some, database) && !reserved_key(key)) {
-            job->has_waiter = true;
-            return true;
-        }
-        if (lock_modes_conflict(job_lock_mode(job, database, key), mode)) {
-            job->has_waiter = true;
-            is_held = true;
-        }
+            job->owner.age < own->owner.age && !has_bit(own->held_some, database) &&
+            !reserved_key(key))
+            return job;
+        if (lock_modes_conflict(job_lock_mode(job, database, key), mode)) return job;
     }
-    return is_held;
+    return jobs->distributed_count > 0 ? lock_queue_find_conflict(shard, own, database, key, mode)
+                                       : NULL;
 }
 
 /* A wounded job is dropped without running again, so its pause has ended. */
@@ -50,12 +44,13 @@ static bool keeps_alive(const struct job *job, const struct lock_request *reques
            (request->scope == LOCK_LOG_TIME || job_holds(job, request->database, request->key));
 }
 
-static bool job_pauses_expiry(const struct jobs *jobs, const struct lock_request *request)
+static struct job *find_expiry_pause(const struct jobs *jobs, const struct lock_request *request)
 {
     for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->scanned_count; i++) {
-        if (jobs->list[i] != jobs->running && keeps_alive(jobs->list[i], request)) return true;
+        if (jobs->list[i] != jobs->running && keeps_alive(jobs->list[i], request))
+            return jobs->list[i];
     }
-    return false;
+    return NULL;
 }
 
 COLD void lock_wound_for_expiry(struct shard *shard, const struct lock_request *request)
@@ -68,24 +63,31 @@ COLD void lock_wound_for_expiry(struct shard *shard, const struct lock_request *
     }
 }
 
-static bool job_holds_database(const struct jobs *jobs, uint32_t database)
+static struct job *find_database_holder(const struct jobs *jobs, uint32_t database)
 {
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         if (job_is_distributed(jobs->list[i]) && has_bit(jobs->list[i]->held_all, database))
-            return true;
+            return jobs->list[i];
     }
-    return false;
+    return NULL;
 }
 
-static bool jobs_exclude(const struct shard *shard, const struct lock_request *request)
+static struct job *find_job(const struct shard *shard, const struct lock_request *request)
 {
-    if (request->access == LOCK_EXPIRE) return job_pauses_expiry(&shard->jobs, request);
+    if (request->access == LOCK_EXPIRE) return find_expiry_pause(&shard->jobs, request);
     if (request->access == LOCK_READ_SHARED)
-        return note_conflicts(shard, request->job, request->database, request->key, LOCK_SHARED);
-    if (request->access != LOCK_WRITE) return false;
-    if (request->scope == LOCK_NEW_KEYS) return job_holds_database(&shard->jobs, request->database);
-    if (request->scope != LOCK_KEY) return false;
-    return note_conflicts(shard, request->job, request->database, request->key, LOCK_EXCLUSIVE);
+        return find_conflict(shard, request->job, request->database, request->key, LOCK_SHARED);
+    if (request->access != LOCK_WRITE) return NULL;
+    if (request->scope == LOCK_NEW_KEYS)
+        return find_database_holder(&shard->jobs, request->database);
+    if (request->scope != LOCK_KEY) return NULL;
+    return find_conflict(shard, request->job, request->database, request->key, LOCK_EXCLUSIVE);
+}
+
+struct lock_owner *lock_find_holder(const struct shard *shard, const struct lock_request *request)
+{
+    struct job *job = find_job(shard, request);
+    return job != NULL ? &job->owner : NULL;
 }
 
 /* ---- the other holders ----------------------------------------------------------------------- */
@@ -132,9 +134,8 @@ static bool is_in_doubt(struct shard *shard, const struct lock_request *request)
         const bool is_stalled = !shard->was_ready || shard->intents.is_stalled;
         if (is_stalled && lock_queue_has_reader_in_doubt(shard, request->database, request->key))
             return true;
-        return !note_conflicts(shard, request->job, request->database, request->key,
-                               LOCK_EXCLUSIVE) &&
-               is_stalled;
+        return is_stalled && find_conflict(shard, request->job, request->database, request->key,
+                                           LOCK_EXCLUSIVE) == NULL;
     }
     /* Under load some job is always running, so a wait for certain intents must time out regardless. */
     return request->scope == LOCK_RANGE || request->revision != 0 ||
@@ -148,7 +149,7 @@ NOINLINE uint32_t lock_check(struct shard *shard, const struct lock_request *req
     uint32_t holders = 0;
     if (request->metadata != NULL && merge_excludes(shard, request)) holders |= LOCK_BY_MERGE;
     if (request->scope == LOCK_ELEMENTS) return holders;
-    if (shard->jobs.count > 0 && jobs_exclude(shard, request)) holders |= LOCK_BY_JOB;
+    if (shard->jobs.count > 0 && find_job(shard, request) != NULL) holders |= LOCK_BY_JOB;
     if (request->scope == LOCK_RANGE
             ? applied_roll_forward_excludes(shard, request)
             : shard->jobs.roll_forward != NULL && roll_forward_excludes(shard, request))
@@ -158,26 +159,21 @@ NOINLINE uint32_t lock_check(struct shard *shard, const struct lock_request *req
     return holders;
 }
 
-static uint32_t check_command(struct eval *eval, struct slice key, bool is_for_update)
+struct lock_request lock_request_of(struct eval *eval, struct slice key, bool is_for_update)
 {
     const bool is_applied = eval->is_local || eval->is_applied;
     /* The batches of a write set have numbers of their own. */
-    return lock_check(eval->shard, &(struct lock_request){
-                                       .access = is_applied ? LOCK_READ_APPLIED : LOCK_READ,
-                                       .is_for_update = is_for_update,
-                                       .database = space_database(eval_space(eval, key)),
-                                       .key = key,
-                                       .batch = eval->write_set == NULL ? &eval->batch : NULL});
+    return (struct lock_request){.access = is_applied ? LOCK_READ_APPLIED : LOCK_READ,
+                                 .is_for_update = is_for_update,
+                                 .database = space_database(eval_space(eval, key)),
+                                 .key = key,
+                                 .batch = eval->write_set == NULL ? &eval->batch : NULL};
 }
 
 NOINLINE uint32_t lock_check_read(struct eval *eval, struct slice key)
 {
-    return check_command(eval, key, false);
-}
-
-NOINLINE uint32_t lock_check_update(struct eval *eval, struct slice key)
-{
-    return check_command(eval, key, true);
+    const struct lock_request request = lock_request_of(eval, key, false);
+    return lock_check(eval->shard, &request);
 }
 
 NOINLINE uint32_t lock_check_write(struct shard *shard, const struct job *job, uint32_t database,
@@ -190,15 +186,99 @@ NOINLINE uint32_t lock_check_write(struct shard *shard, const struct job *job, u
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-COLD void lock_wait(struct eval *eval, uint32_t holders)
+static bool is_any_held(const struct jobs *jobs, uint32_t databases)
+{
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        if (job_is_distributed(jobs->list[i]) && (jobs->list[i]->held_some & databases) != 0)
+            return true;
+    }
+    return false;
+}
+
+/* A claim drains a database of jobs, and the intents that then remain are in doubt. The command gives up that claim,
+ * so it must remember them to time out although other transactions run again. */
+static bool is_database_in_doubt(const struct eval *eval, struct lock_request request)
+{
+    struct shard *shard = eval->shard;
+    if (request.scope == LOCK_KEY || !shard->intents.is_stalled) return false;
+    if (request.scope != LOCK_ANY_KEY) request.databases = 1u << request.database;
+
+    struct lock_waiter *waiter = lock_waiter_of(eval);
+    request.revision = waiter->doubt_revision;
+    if (request.revision == 0 || (lock_check(shard, &request) & LOCK_BY_INTENT) == 0)
+        waiter->doubt_revision = is_any_held(&shard->jobs, request.databases)
+                                     ? 0
+                                     : store_newest_revision(shard->store);
+    return waiter->doubt_revision != 0;
+}
+
+/* Returns the @holders as they were recorded. */
+static uint32_t note_conflict(const struct eval *eval, const struct lock_request *request,
+                              uint32_t holders, struct lock_owner *blocker)
+{
+    /* A verdict decides what the command waits for. */
+    if (eval->session->head.slots.verdict != 0) return holders;
+    const bool has_intent = (holders & LOCK_BY_INTENT) != 0;
+    if (has_intent && is_database_in_doubt(eval, *request)) holders |= LOCK_IN_DOUBT;
+
+    if ((holders & LOCK_IN_DOUBT) != 0) {
+        blocker = NULL; /* Only the wait for the intent itself times out. */
+    } else if (blocker == NULL && !has_intent) {
+        blocker = lock_find_holder(eval->shard, request);
+    }
+    lock_claims_note_conflict(eval, request, holders, blocker);
+    return holders;
+}
+
+COLD void lock_wait_in_job(struct job *job, const struct lock_request *request, uint32_t holders,
+                           struct lock_owner *blocker)
+{
+    if (!job_is_aborted(job)) note_conflict(&job->eval, request, holders, blocker);
+    job_abort_locked(job);
+}
+
+COLD void lock_wait_inline(const struct eval *eval, const struct lock_request *request,
+                           uint32_t holders, struct lock_owner *blocker)
+{
+    if (!eval->shard->jobs.is_hit) note_conflict(eval, request, holders, blocker);
+    eval->shard->jobs.is_hit = true;
+}
+
+COLD void lock_wait_for_intent(const struct eval *eval, const struct lock_request *request,
+                               uint32_t holders)
+{
+    CHECK((holders & LOCK_BY_INTENT) != 0);
+    ownership_note_locked(eval, (note_conflict(eval, request, holders, NULL) & LOCK_IN_DOUBT) != 0);
+}
+
+COLD void lock_wait(const struct eval *eval, const struct lock_request *request, uint32_t holders)
+{
+    if (eval->shard->jobs.running != NULL) {
+        lock_wait_in_job(eval->shard->jobs.running, request, holders, NULL);
+    } else if ((holders & LOCK_BY_INTENT) != 0) {
+        lock_wait_for_intent(eval, request, holders);
+    } else {
+        lock_wait_inline(eval, request, holders, NULL);
+    }
+}
+
+COLD void lock_wait_to_read(struct eval *eval, struct slice key, uint32_t holders)
+{
+    const struct lock_request request = lock_request_of(eval, key, false);
+    lock_wait(eval, &request, holders);
+}
+
+NOINLINE void lock_note_write(const struct eval *eval, uint32_t database, struct slice key)
 {
     struct jobs *jobs = &eval->shard->jobs;
-    /* Only this wait has a timeout, and may turn into a place in the queue. */
-    if ((holders & LOCK_BY_INTENT) != 0 && jobs->running == NULL) {
-        ownership_note_locked(eval, (holders & LOCK_IN_DOUBT) != 0);
-    } else {
-        jobs_make_wait(jobs);
+    const struct lock_request request = {
+        .access = LOCK_WRITE, .job = eval->job, .database = database, .key = key};
+    if (jobs->count > 0 && jobs->writes.size < LOCK_USED_SIZE_MAX) {
+        buf_u8(&jobs->writes, (uint8_t)database);
+        buf_sized(&jobs->writes, key);
     }
+    const uint32_t holders = lock_check(eval->shard, &request);
+    if (holders != 0) lock_wait_inline(eval, &request, holders, NULL);
 }
 
 static bool waits_for_roll_forward(struct eval *eval, enum lock_access access, uint32_t databases)
@@ -207,7 +287,7 @@ static bool waits_for_roll_forward(struct eval *eval, enum lock_access access, u
         .access = access, .scope = LOCK_ANY_KEY, .databases = databases};
     if (eval->shard->jobs.roll_forward == NULL || !roll_forward_excludes(eval->shard, &request))
         return false;
-    lock_wait(eval, LOCK_BY_ROLL_FORWARD);
+    lock_wait(eval, &request, LOCK_BY_ROLL_FORWARD);
     eval_defer(eval, WAIT_LOCK);
     return true;
 }

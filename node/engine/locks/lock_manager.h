@@ -12,9 +12,9 @@
  *
  * Short commands take no locks. Jobs take them through job.h.
  *
- * One rule prevents deadlock: a job that holds locks waits only for older jobs. Distributed jobs have the age of their
- * first attempt, and queue (lock_queue.h). Ordinary jobs count as the oldest, so one that meets a lock releases its own
- * and restarts. Between the two ranks the single ordinary job that may wait for a whole database. */
+ * All commands wait in the order of their age, which a restart keeps (lock_queue.h). One rule prevents deadlock: a
+ * command with locks or claims waits only for older ones, or for ordinary jobs. An ordinary job that meets a lock
+ * releases its own and restarts. Only one at a time may instead wait for other ordinary jobs, to lock a database. */
 #ifndef KV_ENGINE_LOCKS_LOCK_MANAGER_H
 #define KV_ENGINE_LOCKS_LOCK_MANAGER_H
 
@@ -96,17 +96,24 @@ uint32_t lock_check(struct shard *shard, const struct lock_request *request);
 
 /* The same for the read of @key by the command @eval, whose reply then depends on a release that is in flight. */
 uint32_t lock_check_read(struct eval *eval, struct slice key);
-/* Likewise if it may then write the key. */
-uint32_t lock_check_update(struct eval *eval, struct slice key);
-/* The same for a write of @key by @job, which may be NULL. */
+/* Returns that request. @is_for_update: the command may then write the key. */
+struct lock_request lock_request_of(struct eval *eval, struct slice key, bool is_for_update);
+/* lock_check() for a write of @key by @job, which may be NULL. */
 uint32_t lock_check_write(struct shard *shard, const struct job *job, uint32_t database,
                           struct slice key);
 
 /* A pause of expiry excludes even a job that shares the lock, so wound-wait applies as in the queues. Call before a
  * LOCK_EXPIRE @request without which the running job cannot continue. */
 void lock_wound_for_expiry(struct shard *shard, const struct lock_request *request);
-/* Rolls back the command @eval, which may run as a job, and makes it wait for @holders. */
-void lock_wait(struct eval *eval, uint32_t holders);
+/* Rolls back the command @eval, which may run as a job, and makes it wait for the @holders that exclude @request. */
+void lock_wait(const struct eval *eval, const struct lock_request *request, uint32_t holders);
+/* The same for the result of lock_check_read(). */
+void lock_wait_to_read(struct eval *eval, struct slice key, uint32_t holders);
+/* The same if @holders include an intent. A job restarts inline. */
+void lock_wait_for_intent(const struct eval *eval, const struct lock_request *request,
+                          uint32_t holders);
+/* The command @eval, which has no write set, changes @key. If that is locked, it is rolled back at its end. */
+void lock_note_write(const struct eval *eval, uint32_t database, struct slice key);
 /* True if the command @eval scans a database in which a roll forward has locked keys. It then waits. */
 bool lock_blocks_scan(struct eval *eval);
 /* The same for a command that flushes the stored @databases. */

@@ -1,7 +1,7 @@
 /* lock_manager_check.c - the invariants of the locks of jobs, the lock table and intents. See lock_manager.h. */
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/jobs/write_set.h"
-#include "node/engine/locks/lock_inner.h"
+#include "node/engine/locks/lock_waiter_inner.h"
 #include "node/engine/view.h"
 
 /* A job may lock millions of keys. Only this many in each database are compared with the locks of other jobs. */
@@ -36,6 +36,8 @@ static void check_lock(const struct jobs *jobs, const struct lock_queue *queue,
                        const struct job_lock *lock)
 {
     CHECK(lock->queue == queue);
+    CHECK(lock->job == lock->owner->job);
+    if (lock->job == NULL) return;
     CHECK(lock->job->at < jobs->count);
     CHECK(jobs->list[lock->job->at] ==
           lock->job); /* Nobody would release the lock of a dropped job. */
@@ -54,6 +56,7 @@ static uint64_t check_lock_queue(const struct shard *shard, const struct lock_qu
     LIST_EACH(const struct job_lock, lock, &queue->holders, in_queue) {
         check_lock(&shard->jobs, queue, lock);
         CHECK(lock->is_granted);
+        CHECK(lock->job != NULL);
         CHECK(lock->job != previous);
         if (lock->mode != LOCK_SHARED) {
             LIST_EACH(const struct job_lock, other, &queue->holders, in_queue)
@@ -64,14 +67,14 @@ static uint64_t check_lock_queue(const struct shard *shard, const struct lock_qu
         count++;
     }
 
-    previous = NULL;
+    const struct lock_owner *ahead = NULL;
     LIST_EACH(const struct job_lock, lock, &queue->waiters, in_queue) {
         check_lock(&shard->jobs, queue, lock);
         CHECK(!lock->is_granted);
-        CHECK(lock->job != previous);
+        CHECK(lock->owner != ahead);
         /* A job that waits behind a younger one can deadlock with it. */
-        if (previous != NULL) CHECK(previous->priority <= lock->job->priority);
-        previous = lock->job;
+        if (ahead != NULL) CHECK(ahead->age <= lock->owner->age);
+        ahead = lock->owner;
         count++;
     }
 
@@ -79,7 +82,7 @@ static uint64_t check_lock_queue(const struct shard *shard, const struct lock_qu
     return count;
 }
 
-/* @lock_count: the locks that the jobs have in the table, granted or not. */
+/* @lock_count: the locks that the jobs have in the table, granted or not, and the claims. */
 static void check_lock_table(const struct shard *shard, uint64_t lock_count)
 {
     const struct hashtable *table = &shard->distributed.lock_queues;
@@ -218,6 +221,56 @@ static uint64_t check_job_list(const struct jobs *jobs)
     return lock_count;
 }
 
+/* ---- waiters --------------------------------------------------------------------------------- */
+
+static void check_blocker(const struct jobs *jobs, const struct lock_waiter *waiter)
+{
+    const struct lock_owner *blocker = waiter->blocker;
+    const struct job *job = blocker->job;
+    CHECK(blocker->session != waiter->owner.session);
+    if (job == NULL) {
+        CHECK(blocker->age < waiter->owner.age);
+        CHECK(lock_waiter_find(blocker->session)->claims !=
+              NULL); /* Only their release wakes it. */
+        return;
+    }
+    CHECK(job->at < jobs->count);
+    CHECK(jobs->list[job->at] == job);
+    /* That job could wait for one of these claims. */
+    if (waiter->claims != NULL && job->priority > waiter->owner.age) CHECK(job_is_aborted(job));
+}
+
+/* Returns the number of claims. */
+static uint64_t check_waiters(const struct shard *shard)
+{
+    const struct lock_waiters *waiters = shard->jobs.waiters;
+    uint64_t claim_count = 0;
+    uint64_t age = 0;
+    uint32_t behind_count = 0;
+    if (waiters == NULL) return 0;
+
+    LIST_EACH(const struct lock_place, place, &waiters->all, link) {
+        const struct lock_waiter *waiter = place->waiter;
+        const struct session *session = waiter->owner.session;
+        CHECK(lock_waiter_find(session) == waiter);
+        CHECK(waiter->owner.age > age);
+        age = waiter->owner.age;
+        /* The jobs that have all coordinator slots could wait for these claims. */
+        if (distributed_is_promoted(&session->head)) CHECK(waiter->claims == NULL);
+        if (waiter->state == WAITER_ROLL_FORWARD) CHECK(shard->jobs.roll_forward != NULL);
+        if (waiter->blocker != NULL) check_blocker(&shard->jobs, waiter);
+        behind_count += waiter->blocker != NULL;
+        for (const struct job_lock *claim = waiter->claims; claim != NULL; claim = claim->next)
+            claim_count++;
+    }
+    CHECK(behind_count == waiters->behind_count);
+
+    /* Nothing else would wake the session. */
+    LIST_EACH(const struct session, session, &waiters->parked, ready)
+        CHECK(lock_waiter_awaits_lock(session) || lock_waiter_awaits_admission(session));
+    return claim_count;
+}
+
 /* ---- intents --------------------------------------------------------------------------------- */
 
 static bool has_applied(const struct shard *shard, uint32_t database, uint8_t section)
@@ -260,7 +313,7 @@ static void check_wide_locks_in_flight(const struct shard *shard)
 
 void lock_manager_check(const struct shard *shard)
 {
-    check_lock_table(shard, check_job_list(&shard->jobs));
+    check_lock_table(shard, check_job_list(&shard->jobs) + check_waiters(shard));
     check_wide_locks_in_flight(shard);
 
     /* The summary of the intents follows the applied entries only before commands run. */

@@ -1,18 +1,14 @@
 #include "node/engine/locks/lock_queue.h"
 
 #include "node/engine/jobs/job_inner.h"
-#include "node/engine/locks/lock_inner.h"
+#include "node/engine/locks/lock_waiter_inner.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
-#include "node/runtime/counters.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define LOCK_OVERHEAD_SIZE 128u
 #define LOCKS_SIZE_MAX (256u * KIB) /* A job with more spills its locks. */
 #define POLL_MS 10u
-/* A job gives up its other locks after waiting this long for an intent that has lost its coordinator. */
-#define IN_DOUBT_MS 50u
 #define BATCH_WRITE_MS 500u /* Far more than the commits of a batch take on a loaded disk. */
 #define UPDATE_COUNT_MIN 4u /* Of lock_queue.update_count after an upgrade. */
 
@@ -65,9 +61,25 @@ static struct job_lock *find_waiter(const struct lock_queue *queue, const struct
     if (lock_at(queue->waiters.next)->job == job) return lock_at(queue->waiters.next);
     for (struct list *at = queue->waiters.prev; at != &queue->waiters; at = at->prev) {
         if (lock_at(at)->job == job) return lock_at(at);
-        if (lock_at(at)->job->priority < job->priority) break;
+        if (lock_at(at)->owner->age < job->priority) break;
     }
     return NULL;
+}
+
+static void insert_waiter(struct job_lock *lock)
+{
+    struct list *waiters = &lock->queue->waiters;
+    struct list *behind = waiters;
+    while (behind->prev != waiters && lock_at(behind->prev)->owner->age > lock->owner->age)
+        behind = behind->prev;
+    list_append(behind, &lock->in_queue);
+}
+
+static void free_if_empty(struct shard *shard, struct lock_queue *queue)
+{
+    if (!list_empty(&queue->holders) || !list_empty(&queue->waiters)) return;
+    hashtable_remove(&shard->distributed.lock_queues, &queue->link);
+    mem_free(queue);
 }
 
 /* Returns the place of @job among the waiters for @key, which it may have already. */
@@ -87,11 +99,9 @@ static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice
 
     if (queue == NULL) queue = create_queue(shard, database, key);
     lock = arena_alloc(&job->task.arena, sizeof *lock);
-    *lock = (struct job_lock){.next = job->locks, .job = job, .queue = queue, .mode = mode};
-    struct list *behind = &queue->waiters;
-    while (behind->prev != &queue->waiters && lock_at(behind->prev)->job->priority > job->priority)
-        behind = behind->prev;
-    list_append(behind, &lock->in_queue);
+    *lock = (struct job_lock){
+        .next = job->locks, .owner = &job->owner, .job = job, .queue = queue, .mode = mode};
+    insert_waiter(lock);
 
     job->locks_size += LOCK_OVERHEAD_SIZE + key.size;
     if (!is_database_queue(queue)) {
@@ -101,14 +111,15 @@ static struct job_lock *enqueue(struct job *job, uint32_t database, struct slice
     return job->locks = lock;
 }
 
-/* Wakes the head, and the readers that can share the lock with it. */
+/* Wakes the head, and the readers that can share the lock with it. The owner of a claim is woken by its blocker. */
 static void wake_head(struct lock_queue *queue)
 {
     LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
         struct job *job = lock->job;
         const bool is_shared = lock->mode == LOCK_SHARED;
-        if (&lock->in_queue != queue->waiters.next && !(is_shared && job->is_queued)) return;
-        if (job->is_queued) {
+        const bool is_queued = job != NULL && job->is_queued;
+        if (&lock->in_queue != queue->waiters.next && !(is_shared && is_queued)) return;
+        if (is_queued) {
             job->is_queued = false;
             job_unpark(job);
             job->eval.core->more = true;
@@ -133,12 +144,9 @@ static void stop_waiting(struct job_lock *lock)
 
 static void stop_holding(struct job_lock *lock)
 {
-    struct shard *shard = lock->job->eval.shard;
     list_remove(&lock->in_queue);
     if (lock->mode == LOCK_UPDATE && !job_is_aborted(lock->job) && lock->queue->update_count > 0)
         lock->queue->update_count--;
-    if (lock->mode == LOCK_SHARED && lock->has_waiter) /* See yields(). */
-        shard->jobs.open_turn = shard->core->stats.turns_total + 2;
 }
 
 static void leave(struct job_lock *lock)
@@ -151,9 +159,42 @@ static void leave(struct job_lock *lock)
         stop_waiting(lock);
     }
     lock->queue = NULL;
-    if (!list_empty(&queue->holders) || !list_empty(&queue->waiters)) return;
-    hashtable_remove(&lock->job->eval.shard->distributed.lock_queues, &queue->link);
-    mem_free(queue);
+    free_if_empty(lock->job->eval.shard, queue);
+}
+
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+bool lock_queue_claim(struct shard *shard, struct lock_owner *owner, struct job_lock **claims,
+                      uint32_t database, struct slice key, enum lock_mode mode)
+{
+    CHECK(owner->job == NULL);
+    CHECK(database < SPACE_DATABASES);
+
+    struct lock_queue *queue = lock_queue_find(shard, database, key);
+    for (struct job_lock *claim = *claims; queue != NULL && claim != NULL; claim = claim->next) {
+        if (claim->queue != queue) continue;
+        if (mode > claim->mode) claim->mode = mode;
+        return false;
+    }
+
+    if (queue == NULL) queue = create_queue(shard, database, key);
+    struct job_lock *claim = mem_alloc(sizeof *claim);
+    *claim = (struct job_lock){.next = *claims, .owner = owner, .queue = queue, .mode = mode};
+    insert_waiter(claim);
+    *claims = claim;
+    return true;
+}
+
+void lock_queue_drop_claims(struct shard *shard, struct job_lock **claims)
+{
+    while (*claims != NULL) {
+        struct job_lock *claim = *claims;
+        *claims = claim->next;
+        list_remove(&claim->in_queue);
+        wake_head(claim->queue);
+        free_if_empty(shard, claim->queue);
+        mem_free(claim);
+    }
 }
 
 /* ---- modes ----------------------------------------------------------------------------------- */
@@ -191,7 +232,8 @@ static void note_upgrade(struct lock_queue *queue)
 
 static bool conflicts(const struct job_lock *lock, const struct job *job, enum lock_mode mode)
 {
-    return job_conflicts(lock->job, job) && lock_modes_conflict(lock->mode, mode);
+    return (lock->job == NULL || job_conflicts(lock->job, job)) &&
+           lock_modes_conflict(lock->mode, mode);
 }
 
 /* ---- holders --------------------------------------------------------------------------------- */
@@ -213,18 +255,16 @@ enum lock_mode lock_queue_held_mode(const struct job *job, uint32_t database, st
     return lock != NULL ? lock->mode : LOCK_NONE;
 }
 
-bool lock_queue_note_conflicts(const struct shard *shard, const struct job *own, uint32_t database,
-                               struct slice key, enum lock_mode mode)
+struct job *lock_queue_find_conflict(const struct shard *shard, const struct job *own,
+                                     uint32_t database, struct slice key, enum lock_mode mode)
 {
     struct lock_queue *queue = lock_queue_find(shard, database, key);
-    bool is_held = false;
-    if (queue == NULL) return false;
-    LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
-        if (!conflicts(lock, own, mode)) continue;
-        lock->has_waiter = lock->job->has_waiter = true;
-        is_held = true;
+    if (queue == NULL) return NULL;
+    /* The newest holder is likely to end last. */
+    for (struct list *at = queue->holders.prev; at != &queue->holders; at = at->prev) {
+        if (conflicts(lock_at(at), own, mode)) return lock_at(at)->job;
     }
-    return is_held;
+    return NULL;
 }
 
 void lock_queue_note_logged(struct job *job, uint32_t database, struct slice key)
@@ -327,7 +367,7 @@ bool lock_queue_is_awaited(const struct job *job)
     for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
         if (lock->is_granted && !list_empty(&lock->queue->waiters)) return true;
     }
-    return job->has_waiter;
+    return !list_empty(&job->owner.followers);
 }
 
 /* Returns false. The job is not resumed until a lock may have been released. */
@@ -336,13 +376,13 @@ static bool wait_for_release(struct job *job, bool is_in_doubt)
     struct shard *shard = job->eval.shard;
     const uint64_t now_ms = shard->core->now_ms;
     shard->intents.has_waiters = true;
-    job->dropped_count = shard->jobs.dropped_count;
+    if (list_empty(&job->in_heads)) list_append(&lock_waiter_lists(shard)->heads, &job->in_heads);
     job->poll_ms = now_ms + POLL_MS;
     /* A batch of reads is overdue by then, and is not retried. */
     if (!is_in_doubt || !shard->intents.is_stalled || (job->is_shared && is_batch(job)))
         return false;
     if (job->in_doubt_ms == 0) job->in_doubt_ms = now_ms;
-    if (now_ms - job->in_doubt_ms >= IN_DOUBT_MS) {
+    if (now_ms - job->in_doubt_ms >= LOCK_IN_DOUBT_MS) {
         distributed_back_off(shard, job->eval.session, shard->id);
         job_abort(job);
     }
@@ -358,36 +398,86 @@ static bool wait_in_queue(struct job *job)
     return false;
 }
 
-/* Overlapping readers would starve a write that does not queue. So no reader joins an older one for which such a
- * write waits, and readers yield for an iteration after that one has ended. */
-static bool excludes(const struct job *holder, const struct job *job)
-{
-    return job_conflicts(holder, job) || (holder->has_waiter && holder->priority < job->priority);
-}
-
-static bool excludes_from_key(const struct job_lock *lock, const struct job *job,
-                              enum lock_mode mode)
-{
-    return conflicts(lock, job, mode) || (lock->has_waiter && lock->job->priority < job->priority);
-}
-
-static bool yields(const struct job *job, enum lock_mode mode)
-{
-    const struct shard *shard = job->eval.shard;
-    if (mode != LOCK_SHARED || shard->core->stats.turns_total >= shard->jobs.open_turn)
-        return false;
-    shard->core->more = true;
-    return true;
-}
-
 static bool is_behind(struct lock_queue *queue, const struct job *job, enum lock_mode mode)
 {
     if (queue == NULL) return false;
     LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
-        if (lock->job->priority >= job->priority) return false;
+        if (lock->owner->age >= job->owner.age) return false;
         if (conflicts(lock, job, mode)) return true;
     }
     return false;
+}
+
+/* Each job waits for the one before it, so a release wakes only the next. */
+static struct lock_owner *find_predecessor(struct lock_queue *queue, const struct job *job,
+                                           enum lock_mode mode)
+{
+    if (!is_behind(queue, job, mode)) return NULL;
+    struct list *at = queue->waiters.prev;
+    while (lock_at(at)->owner->age >= job->owner.age || !conflicts(lock_at(at), job, mode))
+        at = at->prev;
+    return lock_at(at)->owner;
+}
+
+/* Returns an older command that has claimed the whole database of @key, or NULL. */
+static struct lock_owner *find_database_claim(const struct job *job, uint32_t database,
+                                              struct slice key, enum lock_mode mode)
+{
+    const struct shard *shard = job->eval.shard;
+    if (shard->jobs.waiters == NULL || list_empty(&shard->jobs.waiters->all) || reserved_key(key))
+        return NULL;
+    struct lock_queue *queue = lock_queue_find(shard, database, slice_text(""));
+    if (queue == NULL) return NULL;
+    LIST_EACH(struct job_lock, lock, &queue->waiters, in_queue) {
+        if (lock->owner->age >= job->owner.age) break;
+        if (lock->job == NULL && conflicts(lock, job, mode)) return lock->owner;
+    }
+    return NULL;
+}
+
+struct lock_owner *lock_queue_find_older(const struct job *job, uint32_t database, struct slice key)
+{
+    const struct shard *shard = job->eval.shard;
+    if (shard->distributed.lock_queues.count == 0) return NULL;
+    struct lock_owner *older = find_predecessor(lock_queue_find(shard, database, key), job,
+                                                LOCK_EXCLUSIVE);
+    /* A job that was in the database before that claim may finish its work. */
+    if (older == NULL && (job->held_some >> database & 1) == 0)
+        older = find_database_claim(job, database, key, LOCK_EXCLUSIVE);
+    return older != NULL && !job_holds(job, database, key) ? older : NULL;
+}
+
+/* Returns another job that holds @key or its database, or is older and waits for the latter. Empty: any key. */
+static const struct lock_owner *find_rival(const struct job *job, uint32_t database,
+                                           struct slice key)
+{
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *other = jobs->list[i];
+        const uint32_t used = (other->priority < job->priority ? other->wanted_all : 0) |
+                              (key.size == 0 ? other->held_some : 0);
+        if (job_conflicts(other, job) &&
+            ((used >> database & 1) != 0 || (key.size > 0 && job_holds(other, database, key))))
+            return &other->owner;
+    }
+    return NULL;
+}
+
+const struct lock_owner *lock_queue_blocker(const struct job *job)
+{
+    for (const struct job_lock *lock = job->locks; lock != NULL; lock = lock->next) {
+        struct lock_queue *queue = lock->queue;
+        if (queue == NULL || lock->is_granted) continue;
+        const struct lock_owner *blocker = find_predecessor(queue, job, lock->mode);
+        if (blocker == NULL) blocker = find_rival(job, queue->database, key_of(queue));
+        if (blocker == NULL)
+            blocker = is_database_queue(queue)
+                          ? lock_claims_find_older(job, queue->database)
+                          : find_database_claim(job, queue->database, key_of(queue), lock->mode);
+        if (blocker != NULL) return blocker;
+    }
+    const uint32_t awaited = job->wanted_all & ~job->held_all;
+    return awaited != 0 ? find_rival(job, (uint32_t)__builtin_ctz(awaited), slice_text("")) : NULL;
 }
 
 /* Wounds the younger holders of @key. True if a job holds it, or an older one waits for its database. */
@@ -395,24 +485,23 @@ static bool wound_holders(const struct job *job, struct lock_queue *queue, uint3
                           struct slice key, enum lock_mode mode)
 {
     const struct jobs *jobs = &job->eval.shard->jobs;
-    bool result = false;
+    bool result = find_database_claim(job, database, key, mode) != NULL;
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
         struct job *other = jobs->list[i];
-        if (!excludes(other, job)) continue;
+        if (!job_conflicts(other, job)) continue;
         /* A database lock does not cover reserved keys, but it is not granted while one is locked. */
         const bool has_database = (other->held_all >> database & 1) != 0;
         const bool is_exempt = reserved_key(key) && has_database;
         const enum lock_mode held = other->uses_table ? LOCK_NONE
                                                       : job_lock_mode(other, database, key);
-        const bool is_held = (has_database && !is_exempt) ||
-                             lock_modes_conflict(held, other->has_waiter ? LOCK_EXCLUSIVE : mode);
+        const bool is_held = (has_database && !is_exempt) || lock_modes_conflict(held, mode);
         if (is_held) lock_queue_wound(job->priority, other);
         result |= is_held || ((other->wanted_all >> database & 1) != 0 &&
                               other->priority < job->priority && !is_exempt);
     }
     if (queue == NULL) return result;
     LIST_EACH(struct job_lock, lock, &queue->holders, in_queue) {
-        if (!excludes_from_key(lock, job, mode)) continue;
+        if (!conflicts(lock, job, mode)) continue;
         /* A prepared transaction waits for no lock, and commits about as soon as it could be aborted. */
         if (!lock->is_logged_read) lock_queue_wound(job->priority, lock->job);
         result = true;
@@ -423,7 +512,6 @@ static bool wound_holders(const struct job *job, struct lock_queue *queue, uint3
 bool lock_queue_request(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
 {
     struct shard *shard = job->eval.shard;
-    const uint64_t turn = shard->core->stats.turns_total;
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
     const enum lock_mode held = job_lock_mode(job, database, key);
     if (held >= mode) return true;
@@ -445,18 +533,11 @@ bool lock_queue_request(struct job *job, uint32_t database, struct slice key, en
     const uint32_t holders = is_held || is_queued ? LOCK_BY_JOB : lock_check(shard, &request);
     if (holders != 0) {
         if (lock == NULL) distributed_note_conflict(shard, database, key);
-        enqueue(job, database, key, mode)->free_turn = 0;
+        (void)enqueue(job, database, key, mode); /* The next request finds this place. */
         return is_queued ? wait_in_queue(job)
                          : wait_for_release(job, (holders & LOCK_IN_DOUBT) != 0);
     }
-    if (yields(job, mode)) return false;
     if (lock == NULL) return true;
-    /* The key stays free for one iteration, in which the commands that do not queue can run. */
-    if (lock->free_turn == 0) lock->free_turn = turn;
-    if (lock->free_turn >= turn) {
-        shard->core->more = true;
-        return false;
-    }
     job->in_doubt_ms = 0;
     if (!job->uses_table) leave(lock); /* The lock goes to job.held. */
     return true;
@@ -473,19 +554,19 @@ bool lock_queue_request_database(struct job *job, uint32_t database)
     const uint32_t holders = lock_check(
         shard, &(struct lock_request){
                    .scope = LOCK_ANY_KEY, .is_for_update = !job->is_shared, .databases = bit});
-    bool is_held = (holders & LOCK_BY_ROLL_FORWARD) != 0;
+    bool is_held = (holders & LOCK_BY_ROLL_FORWARD) != 0 ||
+                   lock_claims_find_older(job, database) != NULL;
     job_make_scanned(job);
     job->wanted_all |= bit;
     for (uint32_t i = 0; i < shard->jobs.count; i++) {
         struct job *other = shard->jobs.list[i];
-        if (!excludes(other, job)) continue;
+        if (!job_conflicts(other, job)) continue;
         if ((other->held_some & bit) != 0) lock_queue_wound(job->priority, other);
         is_held |= (other->held_some & bit) != 0 ||
                    (((other->wanted_all | other->wanted_some) & bit) != 0 &&
                     other->priority < job->priority);
     }
     if (is_held || holders != 0) return wait_for_release(job, !is_held);
-    if (yields(job, mode)) return false;
     leave(lock);
     job->in_doubt_ms = 0;
     job->held_all |= bit;

@@ -1,10 +1,11 @@
-/* lock_queue.h - the locks of distributed jobs, which wait for a lock instead of restarting (job.h).
+/* lock_queue.h - the queues in which all commands wait for locks. A distributed job waits there with the locks that it
+ * has (job.h). Any other command is rolled back first, and leaves claims (lock_waiter.h).
  *
  * Each key has a queue in the order of age, and so has each database. Only the head of a queue checks whether the lock
  * is free. The others sleep, so passing a lock on costs the same for any number of waiters.
  *
  * Wound-wait prevents deadlock and starvation: a job aborts any younger holder, and waits for an older one. A restarted
- * command keeps its age. Ordinary jobs count as the oldest.
+ * command keeps its age. Ordinary jobs are never wounded, because they restart instead of waiting.
  *
  * Each lock has its own mode. A reader that goes on to write queues again for an upgrade, by the same rule: of two such
  * readers, the older one wounds the other. */
@@ -12,8 +13,18 @@
 #define KV_ENGINE_LOCKS_LOCK_QUEUE_H
 
 #include "storage/base/bytes.h"
+#include "storage/base/list.h"
 
 struct job;
+struct session;
+
+/* A job with its locks, or a waiting command with its claims. */
+struct lock_owner {
+    struct session *session;
+    struct job *job;       /* NULL for claims. */
+    uint64_t age;          /* The lower one is older. */
+    struct list followers; /* The commands that are parked until it releases its keys. */
+};
 
 /* By increasing strength. */
 enum lock_mode {

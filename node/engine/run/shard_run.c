@@ -12,6 +12,7 @@
 #include "node/engine/gc/ownership_split.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/memory/memory_check.h"
 #include "node/engine/run/backups.h"
@@ -309,31 +310,29 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
 static NOINLINE void run_beside_jobs(struct eval *eval)
 {
     struct jobs *jobs = &eval->shard->jobs;
-    struct head_task *head = &eval->session->head.task;
     const struct eval_mark mark = eval_here(eval);
-    if (jobs->dropped_count < head->dropped_count) eval_defer(eval, WAIT_LOCK);
-    const char *error = eval->waits || jobs->ended_count < head->ended_count
-                            ? roll_forward_error(eval->shard)
-                            : NULL;
+    const char *error = lock_waiter_awaits_lock(eval->session) ? roll_forward_error(eval->shard)
+                                                               : NULL;
     if (error != NULL) {
-        eval->waits = false;
         eval_error(eval, error);
         return;
     }
-    if (!eval->waits && eval_is_admitted_job(eval) && eval->command->kind == COMMAND_ORDINARY &&
+    /* A long script first checks for SCRIPT KILL, and then keeps waiting in job_admission_request(). */
+    if (!eval->session->head.task.is_long && lock_waiter_keeps_waiting(eval)) return;
+
+    jobs->writes.size = 0;
+    if (eval_is_admitted_job(eval) && eval->command->kind == COMMAND_ORDINARY &&
         (eval->command->flags & CMD_TASK) == 0) {
         job_run(eval, NULL);
-    } else if (!eval->waits && !lock_blocks_scan(eval)) {
+    } else if (!lock_blocks_scan(eval)) {
         task_call(eval);
     }
-    jobs_order_reads(eval->shard);
+    jobs_order_reads(eval);
     if (!jobs->is_hit) return;
     jobs->is_hit = false;
-    head->dropped_count = jobs->dropped_count + 1;
     work_charge(&eval->shard->work, eval->count / WORK_ARGS_PER_COMMAND);
     eval_rollback(eval, &mark);
-    eval_defer(eval, WAIT_LOCK);
-    if (jobs->distributed_count > 0) ownership_note_locked(eval, false);
+    lock_waiter_defer(eval);
 }
 
 static void call(struct eval *eval)

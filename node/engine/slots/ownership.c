@@ -1,4 +1,5 @@
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/slots/ownership_inner.h"
 
 #include "node/engine/blocking.h"
@@ -49,6 +50,7 @@ static void evict_commands(struct shard *shard, const struct ownership_state *st
         if (!slots->is_split || !ownership_has_slot(&state->record, slots->slot))
             job_drop(shard->jobs.list[i]);
     }
+    lock_waiter_dispatch_all(shard);
     blocking_wake_foreign(shard->core, state->database, &state->record);
     kvlock_wake_foreign(shard->core, state->database, &state->record);
 }

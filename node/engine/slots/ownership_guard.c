@@ -6,6 +6,7 @@
 #include "node/engine/jobs/uploads.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/slots/migration_record.h"
 #include "node/engine/slots/ownership_inner.h"
 #include "node/runtime/context.h"
@@ -82,10 +83,11 @@ static bool access_slot(const struct eval *eval, const struct ownership_state *s
 }
 
 /* A roll forward is left to the command itself, which runs beside jobs then (shard.c). */
-static bool admits(const struct eval *eval, uint32_t holders)
+static bool admits(const struct eval *eval, const struct lock_request *request)
 {
+    const uint32_t holders = lock_check(eval->shard, request);
     if ((holders & LOCK_BY_INTENT) == 0) return true;
-    ownership_note_locked(eval, (holders & LOCK_IN_DOUBT) != 0);
+    lock_wait_for_intent(eval, request, holders);
     return false;
 }
 
@@ -100,8 +102,8 @@ static NOINLINE bool access_unlocked(struct eval *eval, struct slice key, bool i
 {
     if (eval->shard->jobs.running != NULL) return true;
     const bool writes = may_write(eval) && !(is_declared && eval->command->kind == COMMAND_SCRIPT);
-    if (admits(eval, writes ? lock_check_update(eval, key) : lock_check_read(eval, key)))
-        return true;
+    const struct lock_request request = lock_request_of(eval, key, writes);
+    if (admits(eval, &request)) return true;
     if (distributed_restart_of(eval->session)->locked_ms == 0)
         distributed_note_conflict(eval->shard, space_database(eval_space(eval, key)), key);
     return false;
@@ -112,7 +114,7 @@ static bool access_all_unlocked(const struct eval *eval, uint32_t stored)
 {
     const struct lock_request request = {
         .scope = LOCK_ANY_KEY, .is_for_update = may_write(eval), .databases = stored};
-    return eval->shard->jobs.running != NULL || admits(eval, lock_check(eval->shard, &request));
+    return eval->shard->jobs.running != NULL || admits(eval, &request);
 }
 
 /* A scan must see the transactions that were acknowledged before it began, but need not wait for later ones. */
@@ -125,10 +127,9 @@ static bool access_earlier_intents(const struct eval *eval)
         return true;
     struct head_restart *restart = distributed_restart_of(eval->session);
     if (restart->scan_revision == 0) restart->scan_revision = store_newest_revision(shard->store);
-    return admits(eval,
-                  lock_check(shard, &(struct lock_request){.scope = LOCK_ANY_KEY,
-                                                           .databases = 1u << eval->database,
-                                                           .revision = restart->scan_revision}));
+    return admits(eval, &(struct lock_request){.scope = LOCK_ANY_KEY,
+                                               .databases = 1u << eval->database,
+                                               .revision = restart->scan_revision});
 }
 
 /* The slot that @key will have once its database is split. */
@@ -410,6 +411,7 @@ static COLD void deliver_verdict(struct eval *eval)
     if (eval->waits && slots->verdict != VERDICT_REDIRECT) return;
     if (eval->shard->jobs.uploads != NULL) uploads_drop(&eval->shard->jobs, eval->session->id);
     if (slots->verdict != VERDICT_REDIRECT) return;
+    lock_waiter_leave(eval->session);
     slots->hint = ownership_hint(eval->shard, slots->database, slots->slot);
     if (head->blocked != NULL) blocking_dequeue(head->blocked);
 }
@@ -424,6 +426,8 @@ void ownership_end(struct eval *eval, const struct eval_mark *mark, uint64_t beg
     eval_rollback(eval, mark);
     eval->out->size = begin;
     deliver_verdict(eval);
+    if (eval->waits && (slots->verdict == VERDICT_LOCKED || slots->verdict == VERDICT_IN_DOUBT))
+        lock_waiter_park(eval);
 }
 
 bool ownership_take_redirect(struct session *session, struct ownership_redirect *redirect)

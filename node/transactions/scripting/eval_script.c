@@ -6,8 +6,10 @@
 #include "node/commands/command.h"
 #include "node/commands/script_cache/libraries.h"
 #include "node/commands/script_cache/scripts.h"
+#include "node/engine/jobs/job_admission.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/view.h"
 #include "node/metrics/slowlog.h"
 #include "node/monitoring/doctor.h"
@@ -533,13 +535,11 @@ static void run_slice(struct eval *eval)
     report_to_doctor(eval, false);
 }
 
-static bool may_begin_job(const struct eval *eval)
+static bool may_begin_job(struct eval *eval)
 {
-    const uint32_t distributed_count = eval->shard->distributed.script_count;
-    if (distributed_is_promoted(&eval->session->head))
-        return distributed_count <
-               DISTRIBUTED_SCRIPTS_MAX / (eval->session->head.task.restart->is_starved ? 4 : 1);
-    return eval->shard->jobs.script_count - distributed_count < EVAL_SCRIPT_JOBS_MAX;
+    const bool is_distributed = distributed_is_promoted(&eval->session->head);
+    return job_admission_request(eval,
+                                 is_distributed ? JOB_POOL_DISTRIBUTED_SCRIPTS : JOB_POOL_SCRIPTS);
 }
 
 bool eval_script_resume_job(struct eval *eval)
@@ -558,9 +558,7 @@ bool eval_script_resume_job(struct eval *eval)
                     "TOOBIG the script ran for more than %" PRIu64
                     " ms (script-time-limit): nothing was changed",
                     limit_ms);
-    } else if (head->job == NULL && !may_begin_job(eval)) {
-        eval_defer(eval, WAIT_ADMISSION);
-    } else {
+    } else if (head->job != NULL || may_begin_job(eval)) {
         run_slice(eval);
     }
     return true;
@@ -570,6 +568,7 @@ bool eval_script_kill(struct shard *shard)
 {
     if (shard->jobs.script_count == 0) return false;
     shard->jobs.kill_count++;
+    lock_waiter_dispatch_all(shard);
     shard->core->more = true;
     return true;
 }

@@ -12,8 +12,6 @@
 #include "node/engine/eval.h"
 #include "node/lua/script.h"
 
-#define EVAL_SCRIPT_JOBS_MAX 4u
-
 struct eval_job;
 
 struct eval_script {

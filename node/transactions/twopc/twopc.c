@@ -1,6 +1,7 @@
 #include "node/transactions/twopc/twopc.h"
 
 #include "node/engine/blocking.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/metadata/map/shard_loss.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/runtime/context.h"
@@ -155,7 +156,8 @@ void twopc_turn(struct core *core)
         twopc->shard->distributed.contended_until_ms = core->now_ms + DISTRIBUTED_CONTENDED_MS;
         participant_resolve_all(twopc);
     }
-    twopc->shard->intents.has_waiters = false;
+    twopc->shard->intents.has_waiters = twopc->shard->jobs.waiters != NULL &&
+                                        lock_waiter_turn(twopc->shard);
 }
 
 static bool awaits_log(const struct twopc *twopc)

@@ -101,7 +101,7 @@ static bool is_readable(struct request *request, struct slice key)
         return false;
     }
     if (ownership_admits_key(eval, key) && holders == 0) return true;
-    if (holders != 0) lock_wait(eval, holders);
+    if (holders != 0) lock_wait_to_read(eval, key, holders);
     eval_defer(eval, WAIT_LOCK);
     return false;
 }

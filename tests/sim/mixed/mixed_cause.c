@@ -499,14 +499,9 @@ static void collect_outages(const struct mixed *mixed, struct mixed_op *op, uint
     }
 }
 
-static void collect_placement(const struct mixed *mixed, struct mixed_op *op, uint64_t since_ms)
+static void collect_node_faults(const struct mixed *mixed, struct mixed_op *op, uint64_t since_ms)
 {
     const struct mixed_monitor *monitor = mixed->monitor;
-    uint32_t owners = ALL_SHARDS;
-    for (uint64_t keys = op->keys; keys != 0; keys &= keys - 1)
-        owners &= owners_of(monitor, (uint32_t)__builtin_ctzll(keys), since_ms);
-    op->causes.has_one_owner = owners != 0;
-
     op->causes.is_node_faulty |= monitor->bad_network_ms >= since_ms;
     for (uint32_t id = 0; id < mixed->sim->core_count; id++) {
         if (mixed->sim->nodes[id].number == op->node)
@@ -568,6 +563,6 @@ void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
     for (uint32_t i = 0; i < MIXED_DATABASES; i++)
         causes->full_budgets |= (uint32_t)(monitor->full_budget_ms[i] >= reported_ms) << i;
 
-    collect_placement(mixed, op, since_ms);
+    collect_node_faults(mixed, op, since_ms);
     if (op->watch != NULL) collect_watch(mixed, op);
 }

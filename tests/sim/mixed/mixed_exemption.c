@@ -277,8 +277,8 @@ static uint64_t arrival_ms(const struct mixed *mixed, const struct mixed_op *op)
     return time_ms + ARRIVAL_MS;
 }
 
-/* A rival that is older, or one that is younger, has committed during the last wait. */
-static bool has_rival_committed(const struct mixed_anomaly *anomaly, bool is_older)
+/* An older rival has committed during the last wait. */
+static bool has_older_rival_committed(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     const uint64_t arrived_ms = arrival_ms(mixed, anomaly->op);
@@ -286,8 +286,7 @@ static bool has_rival_committed(const struct mixed_anomaly *anomaly, bool is_old
         const struct mixed_op *other = mixed_op_at(mixed, id);
         if (other->committed_ms == MIXED_NEVER || other->committed_ms < wait_start_ms(mixed))
             continue;
-        if (is_rival(mixed, anomaly->op, other) && (other->sent_ms <= arrived_ms) == is_older)
-            return true;
+        if (is_rival(mixed, anomaly->op, other) && other->sent_ms <= arrived_ms) return true;
     }
     return false;
 }
@@ -303,15 +302,7 @@ static bool is_queue_moving(const struct mixed_anomaly *anomaly)
             may_span_shards(mixed, other))
             return true;
     }
-    return has_rival_committed(anomaly, true);
-}
-
-/* Such a write has no place in a queue, and needs a moment at which all its keys are free. */
-static bool is_overtaken_within_shard(const struct mixed_anomaly *anomaly)
-{
-    const struct mixed_op *op = anomaly->op;
-    return exclusive_keys(op) != 0 && __builtin_popcountll(used_keys(op)) > 1 &&
-           op->causes.has_one_owner && has_rival_committed(anomaly, false);
+    return has_older_rival_committed(anomaly);
 }
 
 /* With drift, the leader corrects its clock offset every second. The client's patience still bounds the wait. */

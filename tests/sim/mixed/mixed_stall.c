@@ -3,13 +3,17 @@
  * An endless script holds a key that the clients do not use. Transactions, a script and a KV.RANGE queue behind it.
  * Meanwhile the clients continue, without the commands that lock a database, and must get all their replies before the
  * endless script is aborted. Then the waiters must succeed, each with one time although it has waited halfway through.
+ * A long script must not take a free key that an older, waiting write needs.
  * The oracle never sees these keys: they exist only while the clients pause. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "node/commands/command.h"
+#include "node/engine/locks/lock_waiter.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define RANGE_REQUEST "KV.RANGE hot hou KEYS"
@@ -19,10 +23,12 @@
 #define STALL_MS 250u
 /* Longer than a command waits for a shard that is unavailable. */
 #define LONG_STALL_MS 2500u
+#define LOOPS_PER_UNIT                                                                             \
+    400u /* An empty Lua loop of this many per slice unit takes about 10 slices. */
 
 struct stall {
     struct mixed *mixed;
-    struct sim_session *script, *range, *stamper, *prober;
+    struct sim_session *script, *range, *stamper, *prober, *older, *younger;
     struct sim_session *waiters[WAITERS];
     struct sim_node *core; /* It runs the script. */
     uint64_t begin_ms;
@@ -111,7 +117,7 @@ static void start_script(struct stall *stall)
     for (uint64_t ms = 0;
          (has_job(sim) || has_intents(sim)) && ms < mixed_client_patience_ms(stall->mixed); ms++)
         run_for(sim, 1);
-    sim_session_send(stall->script, "EVALSHA %s 1 hot%u", sha, stall->salt);
+    sim_session_send(stall->script, "EVALSHA %s 1 hot{hot%u}", sha, stall->salt);
     if (!sim_run_until_true(sim, mixed_client_patience_ms(stall->mixed), has_job))
         sim_fail(sim, "an endless script does not run: %s", sim_session_receive(stall->script, 0));
     run_for(sim, SETTLE_MS);
@@ -121,10 +127,10 @@ static void start_script(struct stall *stall)
 /* Each form gives the keys a and b the same TTL, and uses the hot key in between. */
 static void send_transaction(struct sim_session *session, uint32_t form, uint32_t id, uint32_t hot)
 {
-    sim_session_send(session, "MULTI\r\nSET a%u 1 EX 1000\r\nINCR hot%u", id, hot);
+    sim_session_send(session, "MULTI\r\nSET a%u 1 EX 1000\r\nINCR hot{hot%u}", id, hot);
     if (form == 0) sim_session_send(session, "SET b%u 1 EX 1000", id);
     if (form == 1) sim_session_send(session, "COPY a%u b%u", id, id);
-    if (form == 2) sim_session_send(session, "MSETEX 2 b%u 1 hot%u 1 EX 1000", id, hot);
+    if (form == 2) sim_session_send(session, "MSETEX 2 b%u 1 hot{hot%u} 1 EX 1000", id, hot);
     sim_session_send(session, "EXEC");
 }
 
@@ -134,7 +140,7 @@ static void send_stamp(const struct stall *stall, struct sim_session *session, b
     sim_session_send(
         session,
         "EVAL \"local time = redis.call('time') local now = time[1] * 1000 + time[2] / 1000 "
-        "if ARGV[2] == '1' then redis.call('incr', 'hot' .. ARGV[1]) end "
+        "if ARGV[2] == '1' then redis.call('incr', 'hot{hot' .. ARGV[1] .. '}') end "
         "local last = redis.call('set', 'stamp{' .. ARGV[1] .. '}', now, 'get') "
         "return now - (last or now)\" 1 first%u{%u} %u %u",
         waits, stall->salt, stall->salt, waits);
@@ -162,6 +168,41 @@ static void read_waiting_keys(const struct stall *stall)
         sim_session_send(stall->prober, "GET %c%u", i % 2 == 0 ? 'a' : 'b', stall->salt + i / 2);
     for (uint32_t i = 0; i < 2 * WAITERS; i++)
         (void)receive(stall, stall->prober, "a read of a waiting transaction's key");
+}
+
+static bool has_waiting_mset(const struct list *sessions)
+{
+    LIST_EACH(const struct session, session, sessions, all) {
+        if (lock_waiter_awaits_lock(session) && strcmp(session->guess->name, "mset") == 0)
+            return true;
+    }
+    return false;
+}
+
+static void check_overtaking(const struct stall *stall)
+{
+    struct sim *sim = stall->mixed->sim;
+    if (stall->core == NULL || sim->has_failed) return;
+    const struct core *core = stall->core->core;
+    sim_session_send(stall->older, "MSET hot{hot%u} 0 hot{hot%u}free 0", stall->salt, stall->salt);
+    for (uint64_t ms = 0;
+         !has_waiting_mset(&core->sessions->all) && !has_waiting_mset(&core->proxies->all) &&
+         stall->older->in.size == 0 && !sim->has_failed;
+         ms++) {
+        if (ms == mixed_client_patience_ms(stall->mixed))
+            sim_fail(sim, "a write of a locked key does not queue");
+        run_for(sim, 1);
+    }
+
+    sim_session_send(
+        stall->younger,
+        "EVAL \"for _ = 1, ARGV[1] do end return redis.call('incr', KEYS[1])\" 1 hot{hot%u}free %u",
+        stall->salt, LOOPS_PER_UNIT * stall->core->config.slice_units);
+    run_for(sim, STALL_MS);
+    /* A memory limit may have rejected either of them. */
+    if (stall->older->in.size == 0 && stall->younger->in.size > 0 &&
+        stall->younger->in.data[0] != '-')
+        sim_fail(sim, "a long script overtakes an older write that waits for another key");
 }
 
 /* Narrows the range from @first_ms to @last_ms to when the key expires. A key that was evicted narrows nothing. */
@@ -222,12 +263,17 @@ static void finish(const struct stall *stall)
         sim_fail(sim, "TIME goes back by %ld ms for a key", strtol(elapsed + 2, NULL, 10));
     (void)receive(stall, stall->range, "KV.RANGE");
     for (uint32_t i = 0; i < WAITERS; i++) finish_waiter(stall, i);
-    sim_session_send(stall->prober, "DEL hot%u stamp{%u}", stall->salt, stall->salt);
+    (void)receive(stall, stall->older, "a waiting write");
+    (void)receive(stall, stall->younger, "a script behind a waiting write");
+    sim_session_send(stall->prober, "DEL hot{hot%u} hot{hot%u}free stamp{%u}", stall->salt,
+                     stall->salt, stall->salt);
     (void)receive(stall, stall->prober, "DEL");
     sim_session_close(stall->script);
     sim_session_close(stall->range);
     sim_session_close(stall->stamper);
     sim_session_close(stall->prober);
+    sim_session_close(stall->older);
+    sim_session_close(stall->younger);
 }
 
 void mixed_stall_run(struct mixed *mixed)
@@ -241,6 +287,8 @@ void mixed_stall_run(struct mixed *mixed)
     stall.range = open_session(mixed);
     stall.stamper = open_session(mixed);
     stall.prober = open_session(mixed);
+    stall.older = open_session(mixed);
+    stall.younger = open_session(mixed);
     sim->slice_time = SIM_MS;
     start_script(&stall);
     start_waiters(&stall);
@@ -251,6 +299,7 @@ void mixed_stall_run(struct mixed *mixed)
     pause_clients(mixed);
     if (mixed_below(mixed, 4) == 0) run_for(sim, LONG_STALL_MS);
     read_waiting_keys(&stall);
+    check_overtaking(&stall);
     sim_note(sim, "the stall ends");
     mixed->is_stalled = false;
     finish(&stall);

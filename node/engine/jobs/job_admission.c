@@ -1,0 +1,90 @@
+#include "node/engine/jobs/job_admission.h"
+
+#include "node/engine/locks/lock_waiter_inner.h"
+#include "node/engine/view.h"
+
+#define SCRIPTS_MAX 4u
+#define WRITE_SETS_MAX (JOBS_MAX - 2) /* The other jobs are left to collection commands. */
+
+/* A transaction may start a script after its admission, so a pool can be overdrawn. */
+static uint32_t left_of(uint32_t max, uint32_t used)
+{
+    return used < max ? max - used : 0;
+}
+
+static uint32_t free_count(const struct shard *shard, enum job_pool pool)
+{
+    const struct jobs *jobs = &shard->jobs;
+    const struct distributed *distributed = &shard->distributed;
+    switch (pool) {
+    case JOB_POOL_SCRIPTS:
+        return left_of(SCRIPTS_MAX, jobs->script_count - distributed->script_count);
+    case JOB_POOL_DISTRIBUTED_SCRIPTS:
+        return left_of(DISTRIBUTED_SCRIPTS_MAX, distributed->script_count);
+    case JOB_POOL_WRITE_SETS:
+        return left_of(WRITE_SETS_MAX, jobs->write_set_count - distributed->write_set_count -
+                                           jobs->snapshot_write_set_count);
+    case JOB_POOL_SNAPSHOT_WRITE_SETS:
+        return left_of(WRITE_SETS_MAX, jobs->snapshot_write_set_count);
+    case JOB_POOL_ORDINARY:
+        return left_of(JOBS_MAX, jobs->count - jobs->distributed_count - jobs->snapshot_count);
+    case JOB_POOL_SNAPSHOTS:
+        return left_of(JOBS_SNAPSHOT_MAX, jobs->snapshot_count + jobs->distributed_snapshot_count);
+    default:
+        CHECK(pool == JOB_POOL_COORDINATORS);
+        return left_of(DISTRIBUTED_COORDINATORS_MAX, distributed->coordinator_count);
+    }
+}
+
+/* The free slots are reserved for the oldest commands, which may not have run yet. */
+static bool has_slot(const struct eval *eval, enum job_pool pool)
+{
+    const struct lock_waiters *waiters = eval->shard->jobs.waiters;
+    uint32_t count = free_count(eval->shard, pool);
+    if (waiters == NULL) return count > 0;
+    LIST_EACH(const struct lock_place, place, &waiters->pools[pool], link) {
+        if (count == 0 || place->waiter->owner.age >= distributed_age(eval->shard, eval->session))
+            break;
+        count--;
+    }
+    return count > 0;
+}
+
+bool job_admission_request(struct eval *eval, enum job_pool pool)
+{
+    CHECK(eval->session->head.task.job == NULL);
+    if (lock_waiter_keeps_waiting(eval)) return false;
+    if (has_slot(eval, pool)) return true;
+    lock_waiter_park_in_pool(eval, pool);
+    job_admission_leave(eval->session, pool + 1);
+    return false;
+}
+
+static void wake_pool(struct shard *shard, enum job_pool pool)
+{
+    struct list *queue = &shard->jobs.waiters->pools[pool];
+    struct list *at = queue;
+    if (list_empty(queue)) return;
+    for (uint32_t left = free_count(shard, pool); left > 0 && at->next != queue; left--)
+        at = at->next;
+    for (; at != queue; at = at->prev) {
+        struct lock_waiter *waiter = LIST_ITEM(at, struct lock_place, link)->waiter;
+        if (waiter->state == WAITER_ADMISSION && waiter->pool == pool) lock_waiter_wake(waiter);
+    }
+}
+
+void job_admission_leave(struct session *session, enum job_pool first)
+{
+    struct lock_waiter *waiter = lock_waiter_find(session);
+    for (enum job_pool pool = first; waiter != NULL && pool < JOB_POOLS; pool++) {
+        if (list_empty(&waiter->in_pools[pool].link)) continue;
+        list_remove(&waiter->in_pools[pool].link);
+        wake_pool(waiter->shard, pool);
+    }
+}
+
+void job_admission_wake(struct shard *shard)
+{
+    for (enum job_pool pool = 0; shard->jobs.waiters != NULL && pool < JOB_POOLS; pool++)
+        wake_pool(shard, pool);
+}
