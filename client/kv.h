@@ -227,7 +227,7 @@ KV_API const char *kv_address(const struct kv *kv);
 KV_API enum kv_err kv_stay(struct kv *kv, const char *address);
 /* Sets the timeout of all later calls. A value below 1 counts as 1. */
 KV_API void kv_set_timeout(struct kv *kv, int64_t timeout_ms);
-/* Sets the timeout of the next call only. kv_lock() ignores it. */
+/* Sets the timeout of the next call only. */
 KV_API void kv_next_timeout(struct kv *kv, int64_t timeout_ms);
 
 /* ---- keys and values ------------------------------------------------------------------------- */

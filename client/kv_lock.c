@@ -53,7 +53,7 @@ static enum kv_err lock_call(struct kv *kv, const struct kv_bytes *args, size_t 
 }
 
 static enum kv_err request_lock(struct kv *kv, struct kv_bytes name, int64_t ttl_ms,
-                                int64_t wait_ms, struct kv_lock *lock)
+                                int64_t wait_ms, int64_t timeout_ms, struct kv_lock *lock)
 {
     char ttl[NUMBER_SIZE];
     char wait[NUMBER_SIZE];
@@ -63,7 +63,7 @@ static enum kv_err request_lock(struct kv *kv, struct kv_bytes name, int64_t ttl
                                     kv_text(lock->owner),
                                     KV_TEXT("WAIT"),
                                     format_integer(wait, wait_ms)};
-    kv->next_timeout_ms = kv_after(wait_ms, kv->timeout_ms);
+    kv->next_timeout_ms = kv_after(wait_ms, timeout_ms);
     return lock_call(kv, args, 6, "the lock is held by another owner", &lock->token);
 }
 
@@ -76,6 +76,7 @@ enum kv_err kv_lock(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int64_t
                     struct kv_lock *lock)
 {
     const int64_t end_ms = kv_after(kv_now_ms(), wait_ms > 0 ? wait_ms : 0);
+    const int64_t timeout_ms = kv_time_left(kv);
     enum kv_err err = KV_OK;
     *lock = (struct kv_lock){.process = kv_process()};
     if (ttl_ms < 1) return kv_say(kv, KV_ERR_INVALID, "the TTL of a lock must be at least 1 ms");
@@ -86,10 +87,11 @@ enum kv_err kv_lock(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int64_t
         const int64_t requested_ms = kv_now_ms();
         const int64_t left_ms = end_ms > requested_ms ? end_ms - requested_ms : 0;
         err = request_lock(kv, name, ttl_ms, left_ms < WAIT_ROUND_MS ? left_ms : WAIT_ROUND_MS,
-                           lock);
+                           timeout_ms, lock);
         lock->until_ms = kv_after(requested_ms, ttl_ms);
         /* After a wait the lock's expiry time is unknown, and a renewal establishes it. */
         if (err == KV_OK && kv_lock_left(lock) <= ttl_ms / 2) {
+            kv_next_timeout(kv, timeout_ms);
             err = kv_lock_renew(kv, name, ttl_ms, lock);
         }
     } while (!is_final(err) && kv_now_ms() < end_ms);

@@ -38,8 +38,7 @@ struct kv_lock {
 };
 
 /* Acquires the lock @name for @ttl_ms. If another owner holds the lock, waits up to @wait_ms (0: no wait); the
- * handle's timeout applies on top of that. Waiters are served in arrival order, but a waiter rejoins the queue every
- * 30 seconds and after a failover.
+ * call's timeout applies on top of that. Waiters are served in arrival order, which a failover may change.
  *   KV_ERR_CONDITION  Another owner held the lock for the whole wait.
  *   KV_ERR_UNKNOWN    No reply arrived. If the lock was granted, it stays held for @ttl_ms.
  *   KV_ERR_INVALID    @ttl_ms is below 1.

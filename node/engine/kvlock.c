@@ -33,11 +33,60 @@ bool kvlock_waited(const struct eval *eval, struct slice name)
     return locks->count > 0 && first_of(locks, eval->selected, name) != NULL;
 }
 
-bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
+static uint64_t ticket_hash(const struct eval *eval, struct slice name, struct slice owner)
+{
+    return hash64_seeded(owner.data, owner.size,
+                         hash64_seeded(name.data, name.size, eval->selected));
+}
+
+void kvlock_keep_place(const struct eval *eval, struct slice name, struct slice owner)
+{
+    struct kvlocks *locks = eval->core->kvlocks;
+    locks->tickets[locks->ticket_count++ % KVLOCK_TICKETS] = (struct kvlock_ticket){
+        .hash = ticket_hash(eval, name, owner),
+        .number = eval->session->head.lock->number,
+        .until_ms = eval->core->now_ms + KVLOCK_TICKET_MS};
+}
+
+static uint64_t take_number(struct kvlocks *locks, uint64_t hash, uint64_t now_ms)
+{
+    for (uint32_t i = 1; i <= KVLOCK_TICKETS; i++) {
+        struct kvlock_ticket *ticket = &locks->tickets[(locks->ticket_count - i) % KVLOCK_TICKETS];
+        if (now_ms >= ticket->until_ms) break;
+        if (ticket->hash != hash) continue;
+        ticket->hash = ~hash; /* An owner that has had the lock starts at the back again. */
+        return ticket->number;
+    }
+    return ++locks->last_number;
+}
+
+/* @first is NULL if nobody waits for the key. */
+static void enqueue(struct kvlock_waiter *wait, struct kvlock_waiter *first)
+{
+    struct kvlocks *locks = wait->locks;
+    list_init(&wait->queue);
+    wait->is_first = first == NULL || wait->number < first->number;
+    if (wait->is_first)
+        hashtable_insert(&locks->firsts, &wait->link, hash64(wait->name.data, wait->name.size));
+    if (first == NULL) return;
+
+    struct list *behind = &first->queue;
+    if (wait->is_first) {
+        hashtable_remove(&locks->firsts, &first->link);
+        first->is_first = false;
+    } else {
+        while (LIST_ITEM(behind->prev, struct kvlock_waiter, queue)->number > wait->number)
+            behind = behind->prev;
+    }
+    list_append(behind, &wait->queue);
+}
+
+bool kvlock_wait(const struct eval *eval, struct slice name, struct slice owner, uint64_t until_ms)
 {
     struct kvlocks *locks = eval->core->kvlocks;
     struct session *session = eval->session;
     struct kvlock_waiter *wait = session->head.lock;
+    bool has_passed = false;
     lock_waiter_leave(session); /* A claim would keep a long script from releasing the lock. */
     if (wait == NULL) {
         if (locks->count >= KVLOCK_WAITERS_MAX) return false;
@@ -47,13 +96,11 @@ bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
         wait->session = session;
         wait->until_ms = until_ms;
         wait->database = eval->selected;
-        wait->is_first = first == NULL;
+        wait->number = take_number(locks, ticket_hash(eval, name, owner), eval->core->now_ms);
         buf_append(&wait->name, name.data, name.size);
         list_append(&locks->all, &wait->all);
-        list_init(&wait->queue);
-        if (first != NULL) list_append(&first->queue, &wait->queue);
-        if (first == NULL)
-            hashtable_insert(&locks->firsts, &wait->link, hash64(name.data, name.size));
+        enqueue(wait, first);
+        has_passed = first != NULL && wait->is_first;
         locks->count++;
         if (until_ms < locks->deadline_ms) locks->deadline_ms = until_ms;
         session->head.lock = wait;
@@ -61,6 +108,8 @@ bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
     wait->is_woken = false;
     wait->space = eval_space(eval, name);
     wait->since = eval->shard->batches.change_count;
+    /* The lock may be free, and the command has only deferred to the waiter that is now behind it. */
+    if (has_passed) wait->since = locks->deadline_ms = 0;
     return true;
 }
 

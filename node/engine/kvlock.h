@@ -14,11 +14,19 @@
 #include "storage/base/list.h"
 
 #define KVLOCK_WAITERS_MAX 4096u /* clients that wait at a time */
+#define KVLOCK_TICKETS 256u
+#define KVLOCK_TICKET_MS 1000u
 
 struct core;
 struct eval;
 struct ownership_record;
 struct session;
+
+/* A client divides a long wait into several, so that it notices a hung leader. This keeps its place in between. */
+struct kvlock_ticket {
+    uint64_t hash; /* Of the database, the name and the owner. */
+    uint64_t number, until_ms;
+};
 
 struct kvlocks {
     struct list all;         /* struct kvlock_waiter, in the order of their arrival */
@@ -26,6 +34,10 @@ struct kvlocks {
     uint32_t count;
     uint64_t change_count; /* of the batches, when the waits were last looked at */
     uint64_t deadline_ms;  /* Not before then has one of them waited long enough. */
+    uint64_t last_number;
+    /* The waits that have timed out last. `tickets` is a ring. */
+    uint32_t ticket_count;
+    struct kvlock_ticket tickets[KVLOCK_TICKETS];
 };
 
 struct kvlock_waiter {
@@ -38,8 +50,9 @@ struct kvlock_waiter {
     uint8_t database; /* as clients name it */
     uint16_t space;   /* in which it last looked at the key */
     uint64_t until_ms;
-    uint64_t since; /* change_count of the batches when it last looked at the key */
-    bool is_first;  /* of those that wait for this key */
+    uint64_t number; /* Its position in the order of arrival. */
+    uint64_t since;  /* change_count of the batches when it last looked at the key */
+    bool is_first;   /* of those that wait for this key */
     bool is_woken;
 };
 
@@ -56,7 +69,9 @@ uint64_t kvlock_deadline(const struct core *core);
 /* Does anybody wait for @name in the database of @eval? */
 bool kvlock_waited(const struct eval *eval, struct slice name);
 /* The command waits (again). False: too many do. */
-bool kvlock_wait(const struct eval *eval, struct slice name, uint64_t until_ms);
+bool kvlock_wait(const struct eval *eval, struct slice name, struct slice owner, uint64_t until_ms);
+/* The wait of the command has timed out. @owner gets the same place if it waits again within KVLOCK_TICKET_MS. */
+void kvlock_keep_place(const struct eval *eval, struct slice name, struct slice owner);
 /* The session sleeps: there is no use in running it. */
 bool kvlock_sleeps(const struct session *session);
 /* The command is answered, or the session gone. */

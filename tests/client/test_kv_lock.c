@@ -49,6 +49,21 @@ TEST(kv_lock, what_is_anothers_is_a_condition)
     fake_stop(&fake);
 }
 
+TEST(kv_lock, the_timeout_of_the_next_call_applies)
+{
+    struct fake fake = {0};
+    struct kv_lock lock;
+    fake_start(&fake);
+    struct kv *kv = connect_to(fake.address, 60000);
+    for (int i = 0; i < 8; i++) fake_step(&fake, FAKE_SILENT, NULL);
+    const time_t begun = time(NULL);
+    kv_next_timeout(kv, 300);
+    assert_int_not_equal(kv_lock(kv, kv_text("l"), 10000, 0, &lock), KV_OK);
+    EXPECT_LT(time(NULL) - begun, 10);
+    kv_close(kv);
+    fake_stop(&fake);
+}
+
 TEST(kv_lock, every_call_is_repeated_through_a_fault)
 {
     struct fake fake = {0};

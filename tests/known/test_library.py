@@ -2,11 +2,8 @@
 """Known issues of libkvclient."""
 
 import subprocess
-import time
 
-from known import PATIENCE, Case, expected_failure, happens, harness, info
-
-from harness import wait_until
+from known import PATIENCE, Case, expected_failure, harness
 
 PROGRAM = """
 #include <stdio.h>
@@ -33,33 +30,6 @@ class Program(Case):
         process = self.enterContext(subprocess.Popen([program, f"{node.host}:{node.client_port}"], stdout=subprocess.PIPE, text=True))
         self.addCleanup(process.kill)
         return process
-
-
-class LockWaiter(Program):
-    LOCK = 'struct kv_lock lock; kv_lock(kv, kv_text("lock"), 600000, %d, &lock);'
-
-    def test_a_long_wait_keeps_its_place(self):
-        cluster, holder = self.single()
-        (node,) = cluster.nodes
-        holder.call("KV.LOCK", "lock", 600_000, "holder")
-        self.start(node, self.LOCK % 600_000)
-        wait_until("the program waits", lambda: info(holder)["blocked_clients"] == "1")
-        self.connect(node).send("KV.LOCK", "lock", 600_000, "latecomer", "WAIT", 600_000)
-
-        time.sleep(33)
-        wait_until("both wait", lambda: info(holder)["blocked_clients"] == "2")
-        holder.call("KV.UNLOCK", "lock", "holder")
-        owner = wait_until("the lock is passed on", lambda: holder.call("GET", "lock"))
-        with expected_failure("unexpectedly found"):
-            self.assertNotIn(b"latecomer", owner)
-
-    def test_the_timeout_of_the_next_call_applies(self):
-        cluster, client = self.single()
-        client.call("CLIENT", "PAUSE", 600_000, "WRITE")
-        process = self.start(cluster.nodes[0], "kv_next_timeout(kv, 100);" + self.LOCK % 0)
-        wait_until("the program has sent its request", lambda: process.poll() is not None or info(client)["connected_clients"] == "2")
-        with expected_failure("still waits"):
-            self.assertTrue(happens(lambda: process.poll() is not None, 3), "it still waits")
 
 
 class PooledRoute(Program):

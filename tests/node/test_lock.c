@@ -85,6 +85,38 @@ TEST(lock, who_waits_gets_it_in_the_order_of_arrival)
     fixture_close(&f);
 }
 
+TEST(lock, an_owner_that_waits_again_at_once_keeps_its_place)
+{
+    static const struct {
+        int repeater;
+        uint64_t pause_ms;
+        int order[3];
+    } cases[] = {{1, 0, {1, 2, 3}}, {2, 0, {1, 2, 3}}, {1, KVLOCK_TICKET_MS, {2, 3, 1}}};
+    char line[64];
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        const int repeater = cases[i].repeater;
+        struct fixture f;
+        fixture_open(&f);
+        EXPECT_TEXT(fixture_say(&f, "KV.LOCK l 10000 holder"), ":1\r\n");
+        for (int at = 1; at <= 3; at++) {
+            (void)snprintf(line, sizeof line, "KV.LOCK l 10000 o%d WAIT %d", at,
+                           at == repeater ? 300 : 9000);
+            EXPECT_TEXT(fixture_say_as(&f, at, line), "");
+        }
+        fixture_run(&f, 400 + cases[i].pause_ms);
+        EXPECT_TEXT(fixture_got(&f, repeater), "$-1\r\n");
+
+        /* The lock is free when the owner returns, but the next waiter has not run yet. */
+        (void)snprintf(line, sizeof line, "DEL l\r\nKV.LOCK l 10000 o%d WAIT 9000", repeater);
+        (void)fixture_say_as(&f, repeater, line);
+        for (int place = 0; place < 3; place++) {
+            (void)snprintf(line, sizeof line, "KV.UNLOCK l o%d", cases[i].order[place]);
+            EXPECT_TEXT(fixture_say(&f, line), ":1\r\n");
+        }
+        fixture_close(&f);
+    }
+}
+
 TEST(lock, waiting_ends_with_its_time_and_with_its_client)
 {
     struct fixture f;

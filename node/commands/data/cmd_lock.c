@@ -84,8 +84,9 @@ static void wait_or_give_up(struct eval *eval, int64_t wait_ms)
     const bool is_over = session->head.lock != NULL ? core->now_ms >= session->head.lock->until_ms
                                                     : wait_ms == 0 || eval->whole != NULL;
     if (is_over) {
+        if (session->head.lock != NULL) kvlock_keep_place(eval, eval->args[1], eval->args[3]);
         resp_put_null(eval->out, eval->protocol);
-    } else if (kvlock_wait(eval, eval->args[1], core->now_ms + (uint64_t)wait_ms)) {
+    } else if (kvlock_wait(eval, eval->args[1], eval->args[3], core->now_ms + (uint64_t)wait_ms)) {
         eval_defer(eval, WAIT_KV_LOCK);
     } else {
         eval_error(eval, "TRYAGAIN too many clients wait for locks");
