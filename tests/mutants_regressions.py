@@ -254,6 +254,13 @@ MUTANTS = [
         ["test_conversion vector_tables_that_exceed"],
     ),
     (
+        "search: a flushed index counts as new",
+        "node/search/indexer.c",
+        "index->is_flushed = true;",
+        "retire(indexer, index);",
+        ["test_search a_flushed_index"],
+    ),
+    (
         "members: a joining node counts as moved",
         "node/replication/membership/addresses.c",
         " && logged[0] != 0",

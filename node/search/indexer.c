@@ -420,7 +420,7 @@ static void log_drop(const struct indexer *indexer, const struct indexer_index *
     buf_close(&text);
 }
 
-/* An index that FT.ALTER or SWAPDB replaces, its @predecessor, passes its state on. */
+/* An index that FT.ALTER, SWAPDB or a flush replaces, its @predecessor, passes its state on. */
 static void set_origin(const struct shard *shard, struct indexer_index *index,
                        const struct indexer_index *predecessor, uint64_t revision)
 {
@@ -429,7 +429,8 @@ static void set_origin(const struct shard *shard, struct indexer_index *index,
                                                      index->contents.schema.created_index;
     index->is_new = inherits ? indexer_is_optional(predecessor)
                              : revision_index(revision) > changes->opened_index;
-    index->is_replacement = inherits && changes->rebuild.has_caught_up;
+    /* After a flush, writers have paid for all documents. */
+    index->is_replacement = inherits && !predecessor->is_flushed && changes->rebuild.has_caught_up;
 }
 
 /* Definitions are few and small, and change rarely, so this may wait for the disk. */
@@ -447,7 +448,7 @@ static void read_definitions(struct indexer *indexer)
         struct slice value;
         if (store_value(shard->store, entry, &value) != OK) {
             is_complete = false;
-        } else if (index == NULL || !slice_equal(index->definition, value) ||
+        } else if (index == NULL || index->is_flushed || !slice_equal(index->definition, value) ||
                    index->stored != databases_stored(shard, schema_key_database(key))) {
             struct indexer_index *added = add(indexer, key, value);
             is_complete &= added != NULL;
@@ -490,9 +491,9 @@ static void queue_changes(struct indexer *indexer, struct store_changes *changes
         const struct slice key = reader_sized(&reader);
         INDEXER_EACH(index, &indexer->indexes)
         {
-            if (index->stored != stored) continue;
+            if (index->stored != stored || index->is_flushed) continue;
             if (key.size == 0) {
-                retire(indexer, index);
+                index->is_flushed = true;
                 changes->has_new_definitions = true;
             } else if (schema_covers(&index->contents.schema, key)) {
                 queue_change(indexer, index, key, revision);

@@ -35,6 +35,7 @@ struct indexer_index {
     bool is_being_changed;        /* The fiber is in the middle of a document. */
     /* The scan of the existing keys, one prefix after the other. */
     bool is_building;
+    bool is_flushed;     /* Its database was flushed, and it is about to be replaced. */
     bool is_new;         /* It is not known to have been complete before. */
     bool is_replacement; /* Its complete predecessor had other fields or keys. */
     bool has_yielded;    /* A build with reserved memory has not fitted. */

@@ -45,6 +45,20 @@ TEST(search, words_prefixes_and_phrases)
     fixture_close(&node);
 }
 
+TEST(search, a_flushed_index_is_not_limited_like_a_new_one)
+{
+    open_with_documents();
+    EXPECT_TEXT(find("fox"), "2 k1 k2");
+    ask("SELECT 1");
+    ask("EVAL \"for i = 1, 5000 do redis.call('set', string.rep('x', 900) .. i, 1) end\" 0");
+    ask("SELECT 0");
+    node.config.max_index_memory = memory_index_size(node.core->shard) / 95 * 100;
+
+    EXPECT_TEXT(fixture_say(&node, "FLUSHDB\r\nHSET k1 n 1 t fox"), "+OK\r\n:2\r\n");
+    EXPECT_TEXT(find("fox"), "1 k1");
+    fixture_close(&node);
+}
+
 static void open_with_departments(void)
 {
     static const char *const names[] = {
