@@ -94,6 +94,25 @@ static const char *call_among_readers(struct sim_session *writer, const char *li
     return reply;
 }
 
+TEST(twopc_sharing, overlapping_reader_queues_behind_a_waiting_write)
+{
+    struct sim *sim = begin(64);
+    struct sim_session *first = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 0);
+    struct sim_session *second = scenario_connect(sim, 0);
+    sim_shard_leader(sim, COORDINATOR)->config.slice_units = 64;
+    sim->slice_time = 1000;
+    sim_session_send(first, "EVAL \"redis.call('get', 'p') for _ = 1, 1000000 do end\" 1 c");
+    sim_run_for(sim, 50);
+    sim_session_send(writer, "SET p 1");
+    EXPECT_TEXT(sim_session_receive(writer, 50), "");
+
+    EXPECT_TEXT(scenario_call(second, "EVAL \"return redis.call('get', 'p')\" 1 b"), ONE(1));
+    EXPECT_TEXT(receive(first), NIL);
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    scenario_end(sim);
+}
+
 TEST(twopc_sharing, overlapping_readers_starve_no_writer)
 {
     struct sim *sim = begin(64);
@@ -149,6 +168,9 @@ TEST(twopc_sharing, read_lock_in_doubt_excludes_only_writers)
     expect_readable(sim);
     for (uint32_t i = 0; i < sizeof writes / sizeof writes[0]; i++)
         EXPECT_TRUE(starts_with(call_among_readers(client, writes[i], 5000), "-CLUSTERDOWN"));
+    /* Without any job in the shard, only the check before the command finds the lock. */
+    sim_run_for(sim, 200);
+    EXPECT_TRUE(starts_with(scenario_call(client, writes[0]), "-CLUSTERDOWN"));
     EXPECT_TEXT(scenario_call(client, "KV.ROUTE 2"), OK_REPLY);
     EXPECT_TEXT(scenario_call(client, "KEYS *"), "*1\r\n" ONE(p));
     EXPECT_TRUE(starts_with(scenario_call(client, "FLUSHDB"), "-CLUSTERDOWN"));
