@@ -74,8 +74,8 @@ MUTANTS = [
     (
         "tracking: a direct reply overtakes a routed invalidation",
         "node/pubsub/tracking/tracking_hold.c",
-        "writes->index < tracking->queued_next",
-        "writes->index < tracking->next",
+        "entry->index < core->tracking->queued_next",
+        "entry->index < core->tracking->next",
         ["scenarios twopc_tracking.direct_reply"],
     ),
     (
@@ -151,8 +151,8 @@ MUTANTS = [
     (
         "tracking: a relayed command hides the reply before it from a fence",
         "node/sharding/router/router_fence.c",
-        "&fence->progress, sizeof progress)",
-        "&fence->progress, offsetof(struct progress, routed_count))",
+        "session->replies.fence_number + pending_count",
+        "session->replies.fence_number + 0 * pending_count",
         ["scenarios twopc_tracking.reply_awaits_its"],
     ),
     (

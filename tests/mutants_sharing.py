@@ -89,7 +89,7 @@ MUTANTS = [
         "sharing: a fence does not wait for the log",
         "node/sharding/router/routed.c",
         "tracking_hold_until_current(core, session);",
-        "",
+        "session_add_wait(session, (struct session_wait){0});",
         ["scenarios twopc_tracking.invalidation"],
     ),
     (

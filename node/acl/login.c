@@ -56,7 +56,6 @@ void login_close(struct core *core, struct session *session)
     user_destroy(login->copy);
     mem_free(login->name);
     mem_free(login->claim);
-    buf_close(&login->held_reply);
     mem_free(login);
     session->login = NULL;
 }

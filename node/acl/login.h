@@ -46,7 +46,6 @@ struct login {
     bool
         has_global_change; /* The head command is running in node/sharding/global/global_change.c. */
     bool is_delayed;       /* The certificate does not count until the barrier has run. */
-    struct buf held_reply; /* The reply to an ACL change, sent after the barrier. */
 };
 
 struct logins {

@@ -457,7 +457,7 @@ bool access_may_listen(const struct session *session)
 void access_disconnect(struct core *core, struct session *session)
 {
     push_drop(core, session);
-    barrier_release(session); /* The session may have deleted its own user. */
+    replies_drop_messages(core, session);
     session->closing = true;
     sessions_mark_dirty(core, session);
 }

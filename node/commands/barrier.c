@@ -6,8 +6,10 @@
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
+#include "node/runtime/errors.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
+#include "storage/base/check.h"
 
 #define NOT_APPLIED_TEXT                                                                           \
     "UNCERTAIN the change is committed, but may not be in force on this node yet: check "          \
@@ -46,22 +48,32 @@ void barrier_delay_certificate(struct core *core, struct session *session)
 bool barrier_hold_reply(struct core *core, struct session *session, struct slice request,
                         struct slice reply, struct buf *out)
 {
-    (void)core;
     (void)request;
     const bool is_error = reply.size == 0 || reply.data[0] == '-';
-    const bool is_held = session->login->has_barrier && !is_error && !session->closing &&
+    /* The reply is OK or a count. If an error replaces it, the output must not shrink under a running command. */
+    const bool is_held = session->login->has_barrier && !is_error &&
+                         reply.size < sizeof NOT_APPLIED_TEXT && !session->closing &&
                          !pending_at(&session->forward.queue, 0)->is_mute;
-    buf_append(is_held ? &session->login->held_reply : out, reply.data, reply.size);
+    buf_append(out, reply.data, reply.size);
+    if (is_held) (void)replies_add_held(core, session, REPLY_APPLY); /* It needs no more state. */
     return true;
 }
 
 void barrier_release(struct session *session)
 {
-    struct buf *reply = &session->login->held_reply;
-    if (reply->size == 0) return;
-    buf_append(&session->out, reply->data, reply->size);
+    for (uint32_t i = 0; i < session->replies.held_count; i++)
+        replies_clear_hold(session, replies_at(session, i), REPLY_APPLY);
+}
+
+static void fail_reply(struct core *core, struct session *session)
+{
+    uint32_t at = 0;
+    while (!replies_has_hold(replies_at(session, at), REPLY_APPLY)) at++;
+    CHECK(replies_at(session, at)->end == session_end(session));
+    session_drop_replies(session, replies_begin(session, at), 0);
+    resp_put_error(&session->out, NOT_APPLIED_TEXT);
     session_add_wait(session, (struct session_wait){0});
-    buf_close(reply);
+    errors_count(core, slice_text(NOT_APPLIED_TEXT));
 }
 
 bool barrier_is_next(const struct session *session, struct slice name)
@@ -78,13 +90,10 @@ bool barrier_run(struct core *core, struct session *session)
         login->is_delayed = false;
         /* The session has no user yet that could have been deleted. */
         (void)login_resolve(core, session);
-    } else if (login->held_reply.size > 0) {
+    } else if (session->replies.hold_counts[REPLY_APPLY] > 0) {
         const enum readindex_state state = readindex_ready(core, &session->head.read);
         if (state == READINDEX_WAITS) return false;
-        if (state == READINDEX_FAILED) {
-            login->held_reply.size = 0;
-            resp_put_error(&login->held_reply, NOT_APPLIED_TEXT);
-        }
+        if (state == READINDEX_FAILED) fail_reply(core, session);
         barrier_release(session);
     }
     login->has_barrier = false;

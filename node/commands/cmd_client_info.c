@@ -58,21 +58,20 @@ static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
 /* From qbuf to events. */
 static void put_buffers(const struct session *session, struct buf *out)
 {
-    const struct push *push = session->push;
     const struct resp_parser *parser = &session->parser;
-    const uint64_t unread = session_end(session) - session->sent + push_held_size(push);
+    const uint64_t unread = session_end(session) - session->sent + session->replies.message_size;
     const uint64_t all = sizeof *session + session->in.capacity + session->out.capacity +
                          session->forward.queue.bytes.capacity +
                          parser->arg_capacity * sizeof *parser->args +
                          session->preparse.words.capacity + txn_size(session) +
-                         push_held_size(push);
+                         session->replies.message_size;
     buf_printf(out,
                " qbuf=%" PRIu64 " qbuf-free=%" PRIu64 " argv-mem=%" PRIu64 " multi-mem=%" PRIu64
                " rbs=%" PRIu64 " rbp=%" PRIu64 " obl=%" PRIu64 " oll=%u omem=%" PRIu64
                " tot-mem=%" PRIu64 " events=%s%s",
                session_input(session), session->in.capacity - session->in.size, parser->bulk_total,
                txn_size(session), session->out.capacity, session->out.size,
-               session->released - session->sent, push == NULL ? 0 : push->held_count, unread, all,
+               session->released - session->sent, session->replies.message_count, unread, all,
                session->paused ? "" : "r", session->write_blocked ? "w" : "");
 }
 

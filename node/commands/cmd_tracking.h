@@ -11,5 +11,7 @@ bool cmd_tracking_note(struct core *core, struct session *session, const struct 
                        const struct slice *args, uint32_t count, bool is_forwarded);
 /* Call before a script on this node calls @part, or before the script itself is executed natively, without Lua. */
 void cmd_tracking_note_call(const struct eval *part);
+/* The same for a call of a @script that another node may have forwarded. */
+void cmd_tracking_note_script_call(const struct eval *script, const struct eval *part);
 
 #endif

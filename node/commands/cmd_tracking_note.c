@@ -6,10 +6,12 @@
 #include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/pubsub/tracking/tracking_remote.h"
 #include "node/runtime/context.h"
 #include "node/session/sessions.h"
 
 #define ANY_DATABASE ((1u << SPACE_DATABASES) - 1)
+#define DECLARED_SEARCH_MAX 64u /* Reporting a key again is cheaper than a longer search. */
 
 /* Returns whether the head command's reads are tracked, given OPTIN, OPTOUT and CLIENT CACHING. */
 static bool should_track(const struct tracker *tracker)
@@ -87,12 +89,15 @@ bool cmd_tracking_note(struct core *core, struct session *session, const struct 
     tracker->noted = noted;
     advance_caching(tracker, command);
     const bool is_tracked = should_track(tracker);
+    /* The uploaded commands may include scripts. */
+    if (is_forwarded && txn_large_is_running(session)) tracking_forward_script(core, tracker);
     if (txn_is_open(session) || (!is_tracked && !is_sharded_write(core, command))) return true;
     within_init(&within, command, args, count);
     while ((command = within_next(&within, &part)) != NULL) {
         const bool is_script = command->kind == COMMAND_SCRIPT;
         const uint32_t databases = within.has_select ? ANY_DATABASE : 1u << session->database;
         if (is_script && !is_forwarded) continue;
+        if (is_script && is_tracked) tracking_forward_script(core, tracker);
         if (is_sharded_write(core, command))
             note_keys(core, tracker, command, &part, databases, true);
         /* A script may select any database. */
@@ -117,4 +122,32 @@ void cmd_tracking_note_call(const struct eval *part)
     /* The key may have changed since the script's snapshot, and no invalidation would follow. */
     if (reads && should_track(tracker) && !job_snapshot_require_locks(part->shard))
         note_keys(part->core, tracker, part->command, &call, databases, false);
+}
+
+/* True if the origin has tracked @key before it forwarded @script. */
+static bool is_declared(const struct eval *script, struct slice key)
+{
+    if (script->command->kind != COMMAND_SCRIPT) return false;
+    const struct getkeys_run keys = getkeys_movable(script->command, script->args, script->count);
+    for (uint32_t at = keys.first; at < keys.end && at < DECLARED_SEARCH_MAX; at++) {
+        if (slice_equal(script->args[at], key)) return true;
+    }
+    return false;
+}
+
+void cmd_tracking_note_script_call(const struct eval *script, const struct eval *part)
+{
+    cmd_tracking_note_call(part);
+    if (!session_is_proxy(part->session) || !is_read(part->command)) return;
+
+    const struct getkeys_run runs[] = {getkeys_fixed(part->command, part->count),
+                                       getkeys_movable(part->command, part->args, part->count)};
+    for (uint32_t i = 0; i < sizeof runs / sizeof runs[0]; i++) {
+        for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
+            if (is_declared(script, part->args[at])) continue;
+            /* A snapshot is older than the index in the report. */
+            if (job_snapshot_require_locks(part->shard)) return;
+            tracking_remote_report_read(part->core, part->session, part->selected, part->args[at]);
+        }
+    }
 }

@@ -8,6 +8,7 @@
 #include "node/replication/bus/bus.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
+#include "node/session/session.h"
 #include "storage/base/mem.h"
 
 #define RENEW_MS 500u
@@ -118,10 +119,10 @@ static void send_to_clients(struct core *core, struct slice lines)
     if (list_empty(&core->monitors->clients)) return;
     struct push_text *text = push_make(core, lines);
     LIST_EACH(struct push, push, &core->monitors->clients, monitor) {
-        if (!push->is_over) push_send(core, push, text);
+        if (!push->session->replies.is_over) push_send(core, push, text);
         work_charge(&core->shard->work, lines.size / WORK_MONITOR_BYTES_PER_COMMAND);
     }
-    push_release(core, text);
+    replies_unref(core, text);
 }
 
 /* Returns false if the lines cannot be sent now. */

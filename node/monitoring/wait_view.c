@@ -14,11 +14,19 @@
 
 static enum wait_reason reason_of_reply(const struct shard *shard, const struct session *session)
 {
-    const struct session_wait *reply = session_wait_at(session, 0);
-    if (reply->batch > shard->retired_seen)
-        return shard->roll_forward.holds_reply ? WAIT_ROLL_FORWARD : WAIT_COMMIT;
-    if (reply->read > shard->confirmed_seen) return WAIT_READ_INDEX;
-    return reply->change != 0 ? WAIT_PEERS : WAIT_RUNNING;
+    static const enum wait_reason reasons[] = {
+        [REPLY_READY] = WAIT_RUNNING,
+        [REPLY_APPLY] = WAIT_APPLY,
+        [REPLY_INVALIDATION] = WAIT_INVALIDATION,
+        [REPLY_FENCE] = WAIT_INVALIDATION,
+        [REPLY_INCOMPLETE] = WAIT_RUNNING,
+        [REPLY_OUTPUT_SPACE] = WAIT_CLIENT_OUTPUT,
+        [REPLY_COMMIT] = WAIT_COMMIT,
+        [REPLY_READ_INDEX] = WAIT_READ_INDEX,
+        [REPLY_ROLL_FORWARD] = WAIT_ROLL_FORWARD,
+        [REPLY_PEERS] = WAIT_PEERS,
+    };
+    return reasons[replies_oldest_condition(session, shard->retired_seen, shard->confirmed_seen)];
 }
 
 /* For a command in another core that has not reported. Waits that the client has asked for are never reported. */
@@ -51,7 +59,7 @@ struct wait_event wait_view_current(const struct core *core, const struct sessio
     struct wait_event event = {.reason = WAIT_NONE};
     if (session->write_blocked && !session->departure.is_reset) {
         event.reason = WAIT_CLIENT_OUTPUT;
-    } else if (session->wait_count > 0) {
+    } else if (session_has_queued_reply(session)) {
         event.reason = reason_of_reply(core->shard, session);
     } else if (!session_awaits_replies(session)) {
         event.reason = reason_of_input(session);

@@ -153,7 +153,7 @@ static void tell_one(struct core *core, struct push *push, struct message *messa
 static void drop_texts(struct core *core, struct message *message)
 {
     for (uint32_t i = 0; i < 2; i++) {
-        push_release(core, message->texts[i]);
+        replies_unref(core, message->texts[i]);
         message->texts[i] = NULL;
     }
 }

@@ -30,7 +30,7 @@ static uint64_t kernel_size_of(const struct core *core, const struct session *se
 static uint64_t size_of(const struct core *core, const struct session *session)
 {
     if (session->no_evict) return 0;
-    const uint64_t output = session->out.capacity + push_held_size(session->push);
+    const uint64_t output = session->out.capacity + session->replies.message_size;
     /* The router bounds the input of an upstream session. Its output piles up only if the client does not read. */
     if (session_is_upstream(session))
         return session->write_blocked && core->now_ms - session->unread.taken_ms >= STALL_MS
@@ -38,7 +38,7 @@ static uint64_t size_of(const struct core *core, const struct session *session)
                    : 0;
     const uint64_t kernel = kernel_size_of(core, session);
     if (!session->head.task.is_long && !session_awaits_replies(session))
-        return kernel + buffers_size(session) + txn_size(session) + push_held_size(session->push);
+        return kernel + buffers_size(session) + txn_size(session) + session->replies.message_size;
     const uint64_t input = session_input(session);
     const uint64_t begun = session->head.task.is_long ? session->parser.position : 0;
     return kernel + output + (input > begun ? input - begun : 0);

@@ -74,7 +74,6 @@ static COLD void lose_leadership(struct core *core)
         next = at->next;
         struct session *session = LIST_ITEM(at, struct session, waiting);
         relay_deposed(core, session, retired, confirmed);
-        reply_holds_rewind(&core->sessions->reply_holds, session);
         const struct session_failures failures = session_fail_waits(session, retired, confirmed,
                                                                     open);
         core->stats.uncertain_total += failures.uncertain_count;
@@ -212,8 +211,7 @@ static bool all_answered(const struct core *core)
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
     if (core->config->io_threads > 1 && core->sessions->output_limits.count > 0) return false;
     if (core->shard->id == 0 && core->config->other_shard_count > 0) return false;
-    if (core->sessions->reply_holds.table.count > 0 || !router_is_idle(core) ||
-        !handoff_is_idle(core))
+    if (replies_await_invalidations(core) || !router_is_idle(core) || !handoff_is_idle(core))
         return false;
     return list_empty(&core->sessions->waiting) && list_empty(&core->forwarding->sessions) &&
            list_empty(&core->sessions->dirty);
@@ -494,10 +492,6 @@ static void pass_on(struct core *core)
 /* Sends push messages to clients. */
 static void notify_clients(struct core *core)
 {
-    if (!list_empty(&core->sessions->holding)) {
-        output_stall_close_over(core);
-        push_turn(core);
-    }
     if (replica_leader(core->shard->replica) != core->pubsub->announced_leader)
         cmd_sentinel_turn(core);
     if (tracking_is_used(core)) {

@@ -261,7 +261,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     }
     if (shard->core->sessions->tracking_count > 0) {
         tracking_wrote(shard->core, session, batch, effect_count);
-        tracking_executed(shard->core, session, end);
+        tracking_executed(shard->core, session);
     }
     if (session->head.blocked != NULL) relay_add_receipt(session->head.blocked, end);
     if (session->client.may_be_worker && !txn_large_is_running(session))
@@ -797,9 +797,6 @@ static NOINLINE enum core_result run_muted(struct core *core, struct session *se
 enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
                           uint32_t count, struct slice request)
 {
-    if (push_held_size(session->push) > 0 &&
-        (session->push->tracker != NULL || has_flag(args[0], CMD_SETTLES)))
-        push_settle(core, session);
     if (session->mute != SESSION_REPLIES) return run_muted(core, session, args, count, request);
     return run_with_stats(core, session, args, count, request);
 }

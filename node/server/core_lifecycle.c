@@ -62,7 +62,6 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     list_init(&core->sessions->output_limits.clients);
     feeds_init(core->feeds);
     pubsub_init(core->pubsub, config->notify_events);
-    reply_holds_init(&core->sessions->reply_holds);
     tracking_init(core->tracking);
     fanout_init(core->fanout);
     global_options_init(core);
@@ -241,6 +240,7 @@ void core_destroy(struct core *core)
         if (session_is_upstream(session)) channel_close(session->connection);
         txn_drop(core, session);
         push_drop(core, session);
+        replies_drop_messages(core, session);
         query_drop(session);
         login_close(core, session);
         session_destroy(session);

@@ -2,7 +2,6 @@
 #include <stdio.h>
 
 #include "node/commands/barrier.h"
-#include "node/pubsub/push.h"
 #include "node/replication/bus/channel.h"
 #include "node/replication/discovery/advertise.h"
 #include "node/replication/forwarding/forward.h"
@@ -11,6 +10,7 @@
 #include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
 #include "node/server/drain.h"
+#include "node/server/output_stall.h"
 #include "node/server/upstream.h"
 #include "node/session/buffers.h"
 #include "node/session/client_id.h"
@@ -131,7 +131,7 @@ void core_client_bytes(struct core *core, struct session *session, const uint8_t
 void core_client_writable(struct core *core, struct session *session)
 {
     session->write_blocked = false;
-    push_resume(core, session);
+    replies_resume(core, session);
     sessions_mark_dirty(core, session);
     sessions_mark_ready(core, session);
 }
@@ -176,6 +176,7 @@ static uint64_t send_output(struct core *core, struct session *session, struct s
 
 static COLD void discard_output(struct core *core, struct session *session, uint64_t size)
 {
+    replies_resume(core, session);
     if (size == 0) return;
     session->active_ms = core->now_ms;
     session_sent(session, size);
@@ -186,22 +187,9 @@ static COLD void discard_output(struct core *core, struct session *session, uint
     core->more = true;
 }
 
-/* Returns how many bytes may be sent. */
-static NOINLINE uint64_t prepare_output(const struct reply_holds *holds, struct session *session)
-{
-    const uint64_t size = reply_holds_sendable(holds, session);
-    if (session->push == NULL || session->push->urgent.records.size == 0 || session->write_blocked)
-        return size;
-    const uint64_t end = session->sent + size;
-    return size + push_urgent_insert(session->push, end,
-                                     reply_holds_is_between_replies(holds, session, end));
-}
-
 static void flush_session(struct core *core, struct session *session)
 {
-    const uint64_t size = core->sessions->reply_holds.table.count > 0 || session->push != NULL
-                              ? prepare_output(&core->sessions->reply_holds, session)
-                              : session->released - session->sent;
+    const uint64_t size = session->released - session->sent;
     if (size > 0 && !session->write_blocked) {
         const uint8_t *data = session->out.data + (session->sent - session->out_base);
         const uint64_t sent = send_output(core, session, slice_of(data, size));
@@ -228,7 +216,8 @@ static void flush_session(struct core *core, struct session *session)
         cmd_client_close(core, session);
         return;
     }
-    if (session->sent == session_end(session)) return;
+    if (session_end(session) - session->sent < OUTPUT_SMALL_SIZE) return;
+    output_limit_count(core, session, 0);
     const uint64_t limit = 2 * shard_reply_limit(core->shard) + core->config->max_value_size;
     if (session_end(session) - session->sent > limit) {
         core->stats.output_limit_closed++;
@@ -243,7 +232,7 @@ static FLATTEN NOINLINE void flush_dirty(struct core *core)
 {
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
     if (core->stage >= CORE_DISMISSING) drain_with_replies(core);
-    if (core->sessions->tracking_count > 0) push_urgent_sort(&core->sessions->dirty);
+    if (core->sessions->tracking_count > 0) replies_sort(&core->sessions->dirty);
     while (!list_empty(&core->sessions->dirty)) {
         if (core->stats.bytes_out_total >= end) {
             core->more = true; /* Those that are left are the first in the next turn. */
@@ -257,5 +246,9 @@ static FLATTEN NOINLINE void flush_dirty(struct core *core)
 
 void core_flush_clients(struct core *core)
 {
+    if (!list_empty(&core->sessions->holding)) {
+        output_stall_close_over(core);
+        replies_turn(core);
+    }
     if (!list_empty(&core->sessions->dirty)) flush_dirty(core);
 }

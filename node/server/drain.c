@@ -10,8 +10,7 @@
 
 static bool has_all_replies(const struct session *session)
 {
-    return session->wait_count == 0 && !session_awaits_replies(session) &&
-           session->released == session_end(session);
+    return session->wait_count == 0 && !session_awaits_replies(session);
 }
 
 /* After HELLO, AUTH, SELECT or a health check, and within a transaction, a client sends its next command without
@@ -31,7 +30,7 @@ void drain_with_replies(struct core *core)
             continue;
         if (!has_all_replies(session) || !is_between_operations(session)) continue;
         /* The invalidations that a held reply waits for must still be appended. */
-        if (reply_holds_delays(&core->sessions->reply_holds, session)) continue;
+        if (session->released < session_end(session)) continue;
         session->closing = true;
         if (net->client_cork != NULL && !session->departure.is_reset)
             net->client_cork(net->context, session->connection);
@@ -75,8 +74,8 @@ static void return_commands(struct core *core, struct session *session)
 void drain_idle(struct core *core)
 {
     LIST_EACH(struct session, session, &core->sessions->all, all) {
-        if (session->login->held_reply.size >
-            0) { /* The reply's barrier would never be executed. */
+        /* The reply's barrier would never be executed. */
+        if (session->replies.hold_counts[REPLY_APPLY] > 0) {
             barrier_release(session);
             sessions_mark_dirty(core, session);
             core->more = true;
@@ -88,6 +87,6 @@ void drain_idle(struct core *core)
         }
         /* A subscriber may still be sent what the last writes publish. */
         if (session->push != NULL || !has_all_replies(session)) continue;
-        if (session->sent == session->released) cmd_client_close(core, session);
+        if (session->sent == session_end(session)) cmd_client_close(core, session);
     }
 }

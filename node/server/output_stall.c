@@ -17,7 +17,7 @@
  * there, and a leader lags by at most that much. */
 static bool is_not_reading(const struct core *core, const struct session *session)
 {
-    return !list_empty(&session->unread.all) &&
+    return !list_empty(&session->unread.all) && session->sent < session->released &&
            2 * (session_end(session) - session->sent) >= session->unread.room &&
            core->now_ms - session->unread.taken_ms >= STALL_MS;
 }
@@ -39,13 +39,13 @@ static void close_stalled(struct core *core, struct session *session)
 
 void output_stall_close_over(struct core *core)
 {
-    LIST_EACH(const struct push, push, &core->sessions->holding, holding) {
-        if (!push->is_over) continue;
+    LIST_EACH(struct session, session, &core->sessions->holding, replies.holding) {
+        if (!session->replies.is_over) continue;
         core->stats.output_limit_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",
                      "client %s does not read its messages: closed at output-limit%s",
-                     push->session->address, list_empty(&push->monitor) ? "" : " (MONITOR)");
-        client_eviction_close(core, push->session);
+                     session->address, push_is_monitor(session->push) ? " (MONITOR)" : "");
+        client_eviction_close(core, session);
     }
 }
 
@@ -76,6 +76,7 @@ static bool grow_allowance(struct core *core, struct unread *unread, bool is_fir
 void output_stall_tick(struct core *core, struct session *session, bool *first)
 {
     struct unread *unread = &session->unread;
+    if (session->wait_count > 0) output_limit_count(core, session, 0);
     const bool is_full = output_stall_is_full(core, session);
     if (!session->paused && !(is_full && session->backlog_size > 0)) return;
     if (!is_not_reading(core, session)) return;
@@ -113,7 +114,10 @@ void output_stall_turn(struct core *core)
     LIST_EACH(struct session, session, &output_limits->clients, unread.all) {
         if (output_limit_all(core) <= limit) return;
         if (!is_over && core->now_ms - session->unread.taken_ms < TIMEOUT_MS) return;
-        const uint64_t size = session_end(session) - session->sent + push_held_size(session->push);
+        /* A client that has read all it could is not to blame for the replies that are held. */
+        const uint64_t end = session->sent < session->released ? session_end(session)
+                                                               : session->sent;
+        const uint64_t size = end - session->sent + session->replies.message_size;
         if (size <= share) continue;
         core->stats.max_output_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",

@@ -17,6 +17,7 @@ bool buffers_reclaim(struct session *session, uint64_t kept_size)
     if (buffers_size(session) <= kept_size) return false;
     if (session->in.size + session->out.size + session->wait_count + session_is_forwarding(session))
         return false;
+    if (session->replies.mode == REPLIES_HOLDING) return false;
     if (session->parser.too_big) return false; /* The parser is discarding an oversized request. */
     resp_parser_close(&session->parser);
     buf_close(&session->in);

@@ -90,7 +90,6 @@ struct head {
     uint8_t wait;            /* Why it was deferred, as session.guess; WAIT_NONE: not dispatched. */
     uint8_t next_wait;       /* The reason that the current dispatch has given. */
     bool is_demoted;         /* It has been moved to the back of its queue (departure.h). */
-    bool has_query_output;   /* The reply of its query has begun. */
     bool is_shown;           /* Already sent to monitors. */
     bool wants_alone;        /* The command needs an empty open batch. */
     bool is_wrong_shard;     /* This shard does not own the command's slot. Nothing was executed. */

@@ -4,6 +4,7 @@
 #include "node/runtime/context.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
+#include "storage/base/check.h"
 
 /* until a command that waits for output space is admitted anyway */
 #define WAIT_TIMEOUT_MS 30000u
@@ -57,13 +58,26 @@ void output_limit_drop(struct core *core, struct session *session)
     unread->admitted = 0;
 }
 
-void output_limit_count(struct core *core, struct session *session, uint64_t taken)
+static void update_throttle(struct core *core, struct session *session)
+{
+    const bool was_throttled = session->unread.is_throttled;
+    session->unread.is_throttled = session->wait_count > 0 &&
+                                   output_limit_all(core) > output_limit_max(core);
+    if (!was_throttled || session->unread.is_throttled) return;
+    sessions_mark_ready(core, session);
+    core->more = true;
+}
+
+NOINLINE void output_limit_count(struct core *core, struct session *session, uint64_t taken)
 {
     struct unread *unread = &session->unread;
-    const uint64_t size = session_end(session) - session->sent + unread->beside;
+    const uint64_t size = session_end(session) - session->sent +
+                          session->replies.held_count * sizeof(struct session_wait) +
+                          session->replies.message_count * sizeof(struct push_text *);
     if (size == 0 && unread->counted == 0) return;
     core->sessions->output_limits.size += size - unread->counted;
     unread->counted = size;
+    update_throttle(core, session);
     if (size == 0 || taken > 0) unlink_client(core, unread);
     if (size == 0) {
         output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);

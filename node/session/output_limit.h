@@ -8,7 +8,8 @@
  *   half of max-output   total allowance above OUTPUT_PAUSE_SIZE. When it is used up, clients wait, and the oldest
  *                        waiting connection gets its full allowance, one connection at a time
  *   max-output           total pending output. Above it, the longest-stalled clients are disconnected, except
- *                        for clients that use no more than an equal share
+ *                        for clients that use no more than an equal share. Replies in the queue (replies.h) count too,
+ *                        but their clients are not at fault: they pause instead
  *
  * A large value is read for a client only if it fits in that half together with the replies of all other clients, or
  * of all clients of the forwarding node. Otherwise the command waits for a while, and clients that occupy the space
@@ -26,6 +27,9 @@
 #include "storage/base/list.h"
 
 #define OUTPUT_PAUSE_SIZE (1u * MIB)
+/* Less output never pauses a client. While it awaits a quorum, it is counted only by the next tick, because counting
+ * each reply would slow down GET and SET. */
+#define OUTPUT_SMALL_SIZE (16u * KIB)
 
 struct core;
 struct session;
@@ -33,7 +37,6 @@ struct session;
 /* Output accounting of one client. */
 struct unread {
     struct list all;   /* Linked in output_limits.clients while output is pending. */
-    uint64_t beside;   /* Overhead of the messages held for the client. */
     uint64_t counted;  /* The client's share of output_limits.size. */
     uint64_t room;     /* Bytes of replies at which the client's commands pause. */
     uint64_t taken_ms; /* When the socket last accepted data, or no output was pending. */
@@ -43,6 +46,7 @@ struct unread {
     uint64_t bulky_ms; /* A proxy counts as having large replies until this time. */
     /* A proxy that may have replies in transit. Such proxies come first in core.proxies. */
     bool is_measured;
+    bool is_throttled; /* Its replies await a quorum while max-output is exceeded. */
 };
 
 /* Output accounting of all clients. */

@@ -30,6 +30,8 @@ struct session *session_create(enum session_kind kind, uint64_t id, void *connec
     list_init(&session->dirty);
     list_init(&session->waiting);
     list_init(&session->large_input);
+    list_init(&session->replies.holding);
+    session->replies.mode = kind == SESSION_PROXY ? REPLIES_PROXY : REPLIES_DIRECT;
     output_limit_init(&session->unread);
     resp_parser_init(&session->parser);
     return session;
@@ -80,7 +82,7 @@ void session_add_wait(struct session *session, struct session_wait wait)
 {
     const uint64_t end = session_end(session);
     if (session->wait_count == 0 && wait.batch == 0 && wait.read == 0 && wait.change == 0 &&
-        !session_is_proxy(session)) {
+        session->replies.mode == REPLIES_DIRECT) {
         session->released = end; /* Nothing to wait for, and nothing waits before it. */
         return;
     }
@@ -90,14 +92,27 @@ void session_add_wait(struct session *session, struct session_wait wait)
     }
     wait.end = end;
     *session_wait_at(session, session->wait_count++) = wait;
+    if (session->replies.mode == REPLIES_HOLDING) replies_note_added(session);
 }
 
-void session_drop_replies(struct session *session, uint64_t end, uint32_t wait_count)
+NOINLINE void session_drop_replies(struct session *session, uint64_t end, uint32_t wait_count)
 {
     CHECK(end >= session->sent);
     CHECK(end <= session_end(session));
     session->out.size = end - session->out_base;
-    if (session->wait_count > wait_count) session->wait_count = wait_count;
+    while (session->wait_count > wait_count && session_last_wait(session)->holds == 0)
+        session->wait_count--;
+    for (uint32_t i = session_entry_count(session); i > 0 && replies_begin(session, i) > end; i--)
+        replies_at(session, i - 1)->end = end;
+
+    /* Muted replies have no bytes that would pause their client, so they must not pile up. */
+    while (session->wait_count == 0 && session->replies.held_count > 0) {
+        const uint32_t last = session->replies.held_count - 1;
+        const struct session_wait *entry = replies_at(session, last);
+        if (entry->holds != 0 || entry->end > replies_begin(session, last)) break;
+        session->replies.held_count--;
+        session->wait_first = (session->wait_first - 1) & (session->wait_capacity - 1);
+    }
     if (session->released > end) session->released = end;
 }
 
@@ -107,9 +122,23 @@ static bool wait_holds(const struct session_wait *wait, uint64_t retired_batch,
     return wait->batch <= retired_batch && wait->read <= confirmed_read;
 }
 
-bool session_release(struct session *session, uint64_t retired_batch, uint64_t confirmed_read)
+static NOINLINE bool decide_waits(struct session *session, uint64_t retired_batch,
+                                  uint64_t confirmed_read)
 {
     CHECK(!session_is_proxy(session)); /* proxy_release() takes a proxy's waits one by one. */
+    const uint32_t count = session->wait_count;
+    while (session->wait_count > 0) {
+        const struct session_wait *wait = session_wait_at(session, 0);
+        if (!wait_holds(wait, retired_batch, confirmed_read) || wait->change != 0) break;
+        replies_note_decided(session);
+    }
+    return session->wait_count < count;
+}
+
+bool session_release(struct session *session, uint64_t retired_batch, uint64_t confirmed_read)
+{
+    if (session->replies.mode != REPLIES_DIRECT)
+        return decide_waits(session, retired_batch, confirmed_read);
     bool any = false;
     while (session->wait_count > 0) {
         const struct session_wait *wait = session_wait_at(session, 0);
@@ -140,12 +169,14 @@ struct session_failures session_fail_waits(struct session *session, uint64_t ret
     struct session_failures failures = {0};
     if (session->wait_count == 0) return failures;
     struct buf tail = {0};
-    uint64_t begin = session->released;
+    const uint64_t decided = replies_begin(session, session->replies.held_count);
+    uint64_t begin = decided;
     const uint32_t kept = waits_to_keep(session, open_batch);
     for (uint32_t i = 0; i < session->wait_count; i++) {
         struct session_wait *wait = session_wait_at(session, i);
         const uint64_t old_end = wait->end;
-        if (wait->moved || wait_holds(wait, retired_batch, confirmed_read)) {
+        const bool is_dropped = old_end == begin && !session_is_proxy(session);
+        if (is_dropped || wait->moved || wait_holds(wait, retired_batch, confirmed_read)) {
             if (old_end > begin) {
                 buf_append(&tail, session->out.data + (begin - session->out_base), old_end - begin);
             }
@@ -161,14 +192,14 @@ struct session_failures session_fail_waits(struct session *session, uint64_t ret
             failures.down_count++;
         }
         begin = old_end;
-        wait->end = session->released + tail.size;
+        wait->end = decided + tail.size;
         wait->batch = 0;
         wait->read = 0;
     }
-    session->out.size = session->released - session->out_base;
+    session->out.size = decided - session->out_base;
     buf_append(&session->out, tail.data, tail.size);
     buf_close(&tail);
-    if (session->client.protocol_position > session->released)
+    if (session->client.protocol_position > decided)
         session->client.protocol_position = session_end(session);
     return failures;
 }
@@ -222,14 +253,9 @@ void session_sent(struct session *session, uint64_t size)
 
 void session_check(const struct session *session)
 {
-    uint64_t end = session->released;
     CHECK(session->out_base <= session->sent);
     CHECK(session->sent <= session->released);
-    for (uint32_t i = 0; i < session->wait_count; i++) {
-        CHECK(session_wait_at(session, i)->end >= end);
-        end = session_wait_at(session, i)->end;
-    }
-    CHECK(end == session_end(session));
+    replies_check(session);
     pending_check(&session->forward.queue);
     CHECK(session->forward.unsent <= session->forward.queue.count);
     CHECK(session->in_start <= session->in.size);
@@ -245,6 +271,7 @@ void session_free(struct session *session)
     list_remove(&session->dirty);
     list_remove(&session->waiting);
     list_remove(&session->large_input);
+    list_remove(&session->replies.holding);
     resp_parser_close(&session->parser);
     buf_close(&session->in);
     buf_close(&session->preparse.words);
@@ -253,6 +280,7 @@ void session_free(struct session *session)
     buf_close(&session->client.retained.request);
     CHECK(session->txn == NULL);
     CHECK(session->push == NULL);
+    CHECK(session->replies.message_count == 0);
     mem_free(session->wait.report);
     mem_free(session->certified);
     mem_free(session->name);

@@ -1,8 +1,8 @@
 /* session.h - one client connection: requests come in, and replies go out in the same order.
  *
  * A reply is built when its command is evaluated, but may be sent only once its batch is applied and a quorum check
- * that began after the command arrived has confirmed the leadership. Each such reply is a wait, and waits are released
- * in order. A session runs its commands either here or elsewhere (pending.h). It switches only when nothing is
+ * that began after the command arrived has confirmed the leadership. Each such reply is a wait in the session's queue
+ * (replies.h). A session runs its commands either here or elsewhere (pending.h). It switches only when nothing is
  * outstanding, because the replies would otherwise be reordered. */
 #ifndef KV_SESSION_SESSION_H
 #define KV_SESSION_SESSION_H
@@ -15,6 +15,7 @@
 #include "node/session/head.h"
 #include "node/session/output_limit.h"
 #include "node/session/preparse.h"
+#include "node/session/replies.h"
 #include "node/session/session_forward.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
@@ -23,17 +24,6 @@
 
 struct core;
 struct session;
-
-/* A reply that may not leave yet. */
-struct session_wait {
-    uint64_t end;    /* Position in the output behind the reply's last byte. */
-    uint64_t batch;  /* Batch that must be applied; 0: none. */
-    uint64_t read;   /* Read round that must be confirmed; 0: none. */
-    bool wrote;      /* It put something into that batch: lost leadership makes it UNCERTAIN. */
-    bool moved;      /* Proxy only: not executed here, the origin must take it elsewhere. */
-    bool publishes;  /* `change` is instead outbox.sealed_count after the messages of a script. */
-    uint32_t change; /* Subscription change that the peers must acknowledge; 0: none. */
-};
 
 /* The outcome of the last EXEC, for which its messages wait. */
 struct session_exec {
@@ -122,8 +112,9 @@ struct session {
     uint64_t out_base;          /* The position of out.data[0]. */
     uint64_t sent;              /* The host has accepted the bytes before this position. */
     uint64_t released;          /* The bytes before this position may be sent. */
-    struct session_wait *waits; /* A ring buffer. */
+    struct session_wait *waits; /* The ring buffer of the reply queue (replies.h). */
     uint32_t wait_capacity, wait_first, wait_count;
+    struct replies replies;
     struct head head; /* What the first command waits for. */
     struct session_exec exec;
     bool exec_selects;     /* The last EXEC had a SELECT, which takes effect if it commits. */
@@ -141,8 +132,8 @@ struct session {
 
 /* Fast commands are assumed to take less than this, so only a sample of them is timed. */
 #define SESSION_FAST_US 1000u
-/* Where the output begins: what stands before a value that is taken as a whole is counted as sent. */
-#define SESSION_OUT_START (1u * MIB)
+/* The first output position. Inserting messages, or taking a value in place, uses the positions before it. */
+#define SESSION_OUT_START (UINT64_C(1) << 40)
 struct session *session_create(enum session_kind kind, uint64_t id, void *connection,
                                uint64_t now_ms);
 /* The last step of session_destroy(), when the head command has ended. */
@@ -152,6 +143,16 @@ void session_free(struct session *session);
 static inline uint64_t session_end(const struct session *session)
 {
     return session->out_base + session->out.size;
+}
+/* The length of the reply queue. */
+static inline uint32_t session_entry_count(const struct session *session)
+{
+    return session->replies.held_count + session->wait_count;
+}
+/* True if the oldest unanswered command has finished, and its reply is in the queue. */
+static inline bool session_has_queued_reply(const struct session *session)
+{
+    return session_entry_count(session) > session->replies.hold_counts[REPLY_INCOMPLETE];
 }
 static inline uint64_t session_input(const struct session *session)
 {
@@ -203,7 +204,8 @@ static inline bool session_is_trusted(const struct session *session)
 /* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They become out, in
  * place, if what is there fits in front of them; former pointers into out are invalid. False: nothing happened. */
 bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offset, uint64_t size);
-/* Forgets replies that did not leave: those behind position @end, with their waits, down to @wait_count. */
+/* Forgets replies that did not leave: those behind position @end, with their waits, down to @wait_count. An entry
+ * with holds stays, without its bytes, because a later reply implies that its write is done. */
 void session_drop_replies(struct session *session, uint64_t end, uint32_t wait_count);
 /* The reply whose bytes were just appended to out waits for @wait (end is filled in). */
 void session_add_wait(struct session *session, struct session_wait wait);
@@ -212,7 +214,7 @@ const struct session_wait *session_last_wait(const struct session *session);
 /* EXEC was answered: an array, or nothing happened. @wait: what that waits for; NULL: nothing. */
 void session_note_exec(struct session *session, struct slice reply,
                        const struct session_wait *wait);
-/* Releases waits that hold, in order. True when any bytes became free. */
+/* Ends the oldest waits whose conditions are met, and returns true if there were any. */
 bool session_release(struct session *session, uint64_t retired_batch, uint64_t confirmed_read);
 /* Leadership is lost: replies whose conditions do not hold yet are replaced: those that wrote into a proposed
  * batch (number below @open_batch) by UNCERTAIN, the others by CLUSTERDOWN, or for a proxy by moved. */

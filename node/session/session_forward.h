@@ -16,7 +16,6 @@ struct session_forwarding {
     uint32_t epoch;      /* Grows with every retry: replies of an older one are ignored. */
     uint64_t number;     /* Of the next request to send in this epoch. */
     uint64_t answered;   /* Number of the next reply expected in this epoch. */
-    uint64_t popped;     /* Requests that have left the queue, in all epochs. */
     uint64_t node;       /* Where the requests went. */
     uint64_t moved_ms;   /* When the first of them was sent, or the last reply came. */
     uint64_t lost_ms;    /* Since when that node is not the leader; 0: it is. */
@@ -36,11 +35,14 @@ struct session_proxy {
     uint64_t origin_term;    /* FORWARD_HAS_TERM of the last request; 0: none. */
     uint32_t origin_epoch;
     bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
-    bool wants_index;        /* FORWARD_WANTS_INDEX (node/replication/forwarding/forward.h). */
-    uint64_t received;       /* Requests of this epoch that have arrived. */
-    uint64_t answered;       /* Replies of this epoch that were sent back. */
-    uint64_t answered_bytes; /* Their size. */
-    uint64_t credit;         /* How many of those bytes the client has read. */
+    bool wants_index;     /* FORWARD_WANTS_INDEX (node/replication/forwarding/forward.h). */
+    bool has_lost_report; /* The origin has missed a read, so its client must not get the reply. */
+    uint32_t reported_size;   /* Bytes of script reads that were reported to the origin. */
+    uint64_t reported_number; /* The tracking_number() of the command that made those reads. */
+    uint64_t received;        /* Requests of this epoch that have arrived. */
+    uint64_t answered;        /* Replies of this epoch that were sent back. */
+    uint64_t answered_bytes;  /* Their size. */
+    uint64_t credit;          /* How many of those bytes the client has read. */
     uint64_t probe_ms; /* When the leader first examined its probe (node/replication/role.h). */
 };
 
@@ -58,6 +60,7 @@ struct session_client {
     uint64_t protocol_position; /* The output from here on is in the current RESP version. */
     bool is_worker;     /* It waits out a loss of quorum (node/replication/forwarding/workers.h). */
     bool may_be_worker; /* is_worker is set, or the connection has named its library. */
+    bool is_tracking;   /* CLIENT TRACKING is on, here or at a proxy's origin. */
     bool is_probed, knows_leader; /* The probe is sent, and its result (node/replication/role.h). */
     bool is_routed; /* An upstream session that serves a router (node/sharding/router/routed.h). */
     bool is_split;  /* It serves one shard's part of a range query or feed of that router. */

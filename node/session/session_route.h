@@ -5,7 +5,7 @@
 #include "node/session/session.h"
 
 /* Before a client authenticates: the limit of an argument, of waiting input and of unread replies. */
-#define UNAUTHENTICATED_SIZE (16u * KIB)
+#define UNAUTHENTICATED_SIZE OUTPUT_SMALL_SIZE
 
 /* What the only pending command may wait for. */
 enum route_wait { ROUTE_RUNS, ROUTE_POPS, ROUTE_LOCKS, ROUTE_REPLICATES };
@@ -15,7 +15,7 @@ struct route {
     uint32_t pending_count; /* Routed commands without a complete reply. A handoff counts as one. */
     enum route_wait wait;
     uint64_t since_ms; /* When that wait began. */
-    bool is_streaming; /* The output ends within a reply, so push messages must be held. */
+    bool is_streaming; /* A part of the first pending reply has been passed on. */
     bool is_stalled;   /* The router waits for the client to read its output. */
     bool is_pipe;      /* During a handoff, this core parses no input. */
 };
@@ -48,7 +48,8 @@ static inline bool session_is_output_full(const struct session *session)
     /* The origin reports how much its client has read, so that a slow client is felt here too. */
     if (session_is_proxy(session))
         return session->proxy.answered_bytes + size >= session->proxy.credit + OUTPUT_PAUSE_SIZE;
-    return size >= (session->user != NULL ? session->unread.room : UNAUTHENTICATED_SIZE);
+    return size >= OUTPUT_SMALL_SIZE &&
+           (session->user == NULL || size >= session->unread.room || session->unread.is_throttled);
 }
 
 static inline enum route_wait session_route_wait(const struct session *session)

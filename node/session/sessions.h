@@ -6,8 +6,8 @@
 #include <stdint.h>
 
 #include "node/session/output_limit.h"
-#include "node/session/reply_holds.h"
 #include "raft/peer.h"
+#include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
 #include "node/session/wait_state.h"
 
@@ -27,7 +27,7 @@ struct sessions {
     struct list dirty;        /* Have released replies, by session.dirty. */
     struct list waiting;      /* Have waits, by session.waiting. */
     struct list large_inputs; /* Use much of request_size, by session.large_input, oldest first. */
-    struct list holding;      /* Have held messages that can now be sent, by push.holding. */
+    struct list holding;      /* Have holds in their reply queues, by replies.holding. */
     uint64_t request_size;    /* Bytes of commands that are read and not yet answered. */
     uint64_t backlog_size;    /* Bytes of input behind blocked commands (node/server/backlog.h). */
     uint64_t txn_size;        /* Bytes of commands queued by MULTI. */
@@ -36,7 +36,6 @@ struct sessions {
     /* While clients use client-side caching, replies to writes wait for their invalidations
      * (node/pubsub/tracking/tracking.h). */
     uint64_t tracking_count;
-    struct reply_holds reply_holds;
     struct hashtable clients; /* By client ID (client_id.h). */
     uint64_t client_sequence; /* Of the newest client ID. */
     struct wait_total waits[WAIT_REASON_COUNT];

@@ -43,7 +43,6 @@ enum command_flag {
     CMD_LISTENER = 1 << 14, /* Allowed for a RESP2 client that receives push messages. */
     /* Replies with push messages, which are sent even if replies are off. */
     CMD_MESSAGES = 1 << 15,
-    CMD_SETTLES = 1 << 16, /* No message held before the command may follow its reply. */
     /* Form of the command. */
     CMD_SUBCOMMANDS = 1 << 17, /* The first argument selects a subcommand (subcommand.h). */
     CMD_FAST = 1 << 18,        /* For COMMAND INFO: constant or logarithmic time. */

@@ -17,7 +17,8 @@ NOINLINE void wait_state_record(struct session *session)
 /* Changes when a command is answered, but not when another is pipelined behind it. */
 static uint64_t progress_of(const struct session *session)
 {
-    return session->wait_count > 0 ? session->released : ~session_completed_count(session);
+    return session_has_queued_reply(session) ? session->released
+                                             : ~session_completed_count(session);
 }
 
 /* A command keeps its age from one delay to the next, so that one which restarts forever is seen to starve. */

@@ -33,6 +33,28 @@ class Caching(unittest.TestCase):
                         writer.call("SET", "k", value)
                         self.assertIn(b"invalidate", exchange(cache, b"PING\r\n", b"+PONG\r\n"))
 
+    def test_a_long_reply_hides_no_write(self):
+        with Cluster(1) as cluster, cluster.leader().client() as cache, cluster.leader().client() as writer:
+            for number in range(200):
+                writer.call("SET", f"order:{number}", "x" * 100_000)
+            exchange(cache, b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET k\r\nPING\r\n", b"+PONG\r\n")
+            # No invalidation can interrupt the reply, so the cache must be empty before it.
+            head = exchange(cache, b"KV.RANGE order: order; LIMIT 200\r\n", b"order:")
+            self.assertTrue(head.startswith(b">2\r\n$10\r\ninvalidate\r\n_\r\n"), head)
+            writer.call("SET", "k", 1)
+
+    def test_a_follower_tracks_the_undeclared_keys_of_a_script(self):
+        with Cluster(3) as cluster:
+            node = cluster.followers()[0]
+            node.wait_serving()
+            with node.client() as reader, node.client() as listener:
+                reader.call("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID"))
+                listener.call("SUBSCRIBE", "__redis__:invalidate")
+                reader.call("EVAL_RO", "return redis.call('mget', KEYS[1], 'undeclared')", 1, "declared")
+                for key in "undeclared", "declared":
+                    cluster.leader().call("SET", key, 1)
+                self.assertEqual([listener.read()[2] for _ in range(2)], [[b"undeclared"], [b"declared"]])
+
 
 if __name__ == "__main__":
     harness.main()

@@ -14,6 +14,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     fixture_open_sized(&fixture, MIB);
     (void)fixture_say_as(&fixture, 0, "SUBSCRIBE " TRACKING_CHANNEL);
     (void)fixture_say_as(&fixture, 1, "BLPOP queue 0");
+    (void)fixture_say_as(&fixture, 2, "CLIENT TRACKING ON");
+    struct session *cache = LIST_ITEM(fixture.core->sessions->all.prev, struct session, all);
+    tracking_forward_script(fixture.core, tracking_of(cache));
     CHECK(peers_add(fixture.core->peers, PEER_ID, "other", "host:1") == OK);
     for (int i = 0; i < STEPS_MAX; i++) {
         struct wire_frame frame = {.type = WIRE_FANOUT + reader_u8(&reader) % 3, .from = PEER_ID};

@@ -71,20 +71,6 @@ class MessageOrder(Case):
             self.assertEqual(subscriber.read()[2], b"first")
 
 
-class CachedScript(Case):
-    def test_a_follower_tracks_undeclared_keys(self):
-        cluster = self.cluster(3)
-        node = cluster.followers()[0]
-        reader, listener = self.connect(node), self.connect(node)
-        reader.call("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID"))
-        listener.call("SUBSCRIBE", "__redis__:invalidate")
-        reader.call("EVAL_RO", "return redis.call('mget', KEYS[1], 'undeclared')", 1, "declared")
-        for key in "undeclared", "declared":
-            cluster.leader().call("SET", key, 1)
-        with expected_failure(r"\[b'declared'\] !="):
-            self.assertEqual(listener.read()[2], [b"undeclared"])
-
-
 class ForgottenTopology(Case):
     def test_an_outdated_client_gets_all_keys_or_an_error(self):
         cluster = self.sharded(3, split=[0])

@@ -83,12 +83,15 @@ class ThrottledLeader(Waits):
             self.assertTrue(happens(is_replaced, 20), "it still leads")
 
 
-class DelayedInvalidation(Waits):
+class BusyListener(Waits):
     def test_a_write_is_not_acknowledged_before_its_invalidation_is_sent(self):
         cluster, writer = self.single()
         fill(writer, 20_000, value="x" * 1000)
         reader = self.connect(cluster.nodes[0])
-        reader.send_raw(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET cached\r\nKV.RANGE order: order; LIMIT 20000\r\n")
+        tracker = self.connect(cluster.nodes[0])
+        tracker.call("CLIENT", "TRACKING", "ON", "REDIRECT", reader.call("CLIENT", "ID"))
+        tracker.call("GET", "cached")
+        reader.send_raw(b"HELLO 3\r\nKV.RANGE order: order; LIMIT 20000\r\n")
         received = bytearray()
 
         def receive_until(text, seconds):

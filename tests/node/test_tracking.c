@@ -1,4 +1,6 @@
 /* Tests of client-side caching: what is told, to whom, in which order, and that no copy stays stale. */
+#include "node/monitoring/wait_view.h"
+#include "node/pubsub/tracking/tracking_inner.h"
 #include "storage/base/prng.h"
 #include "tests/node/comers.h"
 
@@ -271,6 +273,54 @@ TEST(tracking, a_blocked_client_is_told_at_once_and_a_forwarded_script_by_its_ke
     trio_close(&trio);
 }
 
+#define READ_A "EVAL_RO \"return redis.call('exists','a')\" 0\r\n"
+
+TEST(tracking, a_forwarded_script_stays_cached_until_an_undeclared_key_changes)
+{
+    struct trio trio;
+    open_follower(&trio, "SET c 1\r\n"); /* The leader first knows the client without tracking. */
+    EXPECT_TEXT(trio_ask(&trio, 1, "CLIENT TRACKING ON\r\n" READ_A "EXISTS b\r\n", 200),
+                OK_TEXT ":0\r\n:0\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 0, "SET a 1\r\n", 150), OK_TEXT);
+    EXPECT_TEXT(heard(&trio, 1), DROP("a"));
+
+    (void)trio_ask(&trio, 1, "CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTIN\r\n" READ_A, 200);
+    EXPECT_TEXT(trio_ask(&trio, 0, "SET a 2\r\n", 150), OK_TEXT);
+    EXPECT_TEXT(heard(&trio, 1), "");
+    trio_close(&trio);
+}
+
+TEST(tracking, a_read_that_is_reported_late_is_invalidated_after_its_reply)
+{
+    struct trio trio;
+    open_follower(&trio, "CLIENT TRACKING ON\r\n");
+    struct core *core = core_at(&trio, 1);
+    trio.members[0].is_frozen = true;
+    EXPECT_TEXT(trio_ask(&trio, 1, READ_A, 5), "");
+    tracking_script_read(core, tracking_of(trio.members[1].client.session),
+                         core->tracking->next - 2, 0, slice_text("b"));
+    thaw(&trio, 0);
+    trio_run(&trio, 100);
+    EXPECT_TEXT(heard(&trio, 1), ":0\r\n" DROP("b"));
+    trio_close(&trio);
+}
+
+TEST(tracking, a_script_whose_reads_are_not_all_reported_empties_the_cache)
+{
+    struct trio trio;
+    open_follower(&trio, "CLIENT TRACKING ON\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 1,
+                         "EVAL_RO \"for i=1,600 do redis.call('get',('k'):rep(500)..i) end\" 0\r\n",
+                         300),
+                "_\r\n" DROP_ALL);
+    EXPECT_TEXT(trio_ask(&trio, 1, READ_A, 100), ":0\r\n");
+
+    core_at(&trio, 0)->peers->self_level = WIRE_LEVEL_CHUNKS;
+    trio_run(&trio, 300);
+    EXPECT_TEXT(trio_ask(&trio, 1, READ_A, 100), ":0\r\n" DROP_ALL);
+    trio_close(&trio);
+}
+
 /* Returns the first output that the client of @at gets for @lines, in a single event loop iteration. */
 static const char *first_output(struct trio *trio, int at, const char *lines)
 {
@@ -354,8 +404,10 @@ TEST(tracking, a_held_reply_is_sent_with_a_full_invalidation_when_the_leader_is_
     core_at(&trio, 0)->peers->self_level = WIRE_LEVEL_TYPES;
     (void)trio_ask(&trio, 1, "GET a\r\n", 50);
     say(&trio, 1, "SET a 1\r\n");
-    for (int i = 0; i < 100 && core_at(&trio, 1)->sessions->reply_holds.table.count == 0; i++)
+    for (int i = 0; i < 100 && !replies_await_invalidations(core_at(&trio, 1)); i++)
         trio_run(&trio, 1);
+    EXPECT_EQ(wait_view_current(core_at(&trio, 1), trio.members[1].client.session).reason,
+              WAIT_INVALIDATION);
     trio_stop_first(&trio);
     trio_run(&trio, TRACKING_HOLD_TIMEOUT_MS + 10);
     EXPECT_TEXT(heard(&trio, 1), OK_TEXT DROP_ALL);
@@ -374,7 +426,16 @@ TEST(tracking, a_stopping_node_sends_the_invalidation_with_its_last_reply)
     for (int i = 0; i < 2000 && core->stage < CORE_DISMISSING; i++)
         (void)trio_ask(&trio, 1, "PING\r\n", 5);
     EXPECT_EQ(core->stage, CORE_DISMISSING);
-    EXPECT_TEXT(first_output(&trio, 1, "SET a 1\r\n"), OK_TEXT DROP("a"));
+
+    /* Both replies arrive together, and only the first is released at once. */
+    EXPECT_TEXT(trio_ask(&trio, 1, "GET b\r\nSET a 1\r\n", 1), "");
+    trio.members[1].is_frozen = true;
+    trio_run(&trio, 20);
+    thaw(&trio, 1);
+    trio_run(&trio, 20);
+    const char *last = strstr(heard(&trio, 1), OK_TEXT);
+    EXPECT_TRUE(last != NULL);
+    EXPECT_TEXT(last, OK_TEXT DROP("a"));
     EXPECT_EQ(core->sessions->count, 0);
     trio_close(&trio);
 }

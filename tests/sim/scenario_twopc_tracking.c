@@ -62,7 +62,7 @@ TEST(twopc_tracking, invalidation_precedes_the_reply_on_another_connection)
             expect_invalidated(broadcast, writes[i].line);
         }
         EXPECT_EQ(sim->nodes[node].core->tracking->doubts_total, 0);
-        EXPECT_EQ(sim->nodes[node].core->sessions->reply_holds.table.count, 0);
+        EXPECT_TRUE(list_empty(&sim->nodes[node].core->sessions->holding));
         scenario_end(sim);
     }
 }
@@ -99,7 +99,7 @@ TEST(twopc_tracking, node_stops_while_replies_are_held)
     fill(cache);
     sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 200 * SIM_MS;
     sim_session_send(cache, "MSET c 1 p 1");
-    RUN_UNTIL(sim, sim_core(sim, PARTICIPANT, 0)->core->sessions->reply_holds.table.count > 0)
+    RUN_UNTIL(sim, replies_await_invalidations(sim_core(sim, PARTICIPANT, 0)->core))
     sim_crash(sim, 0, false);
     sim->net.link_delay[PARTICIPANT][PARTICIPANT][0] = 0;
     scenario_end(sim);
@@ -200,6 +200,9 @@ static struct sim_session *invalidate_during_query(struct sim *sim, uint32_t sha
     sim_session_send(cache, "KV.GET {%s}s", key);
     RUN_UNTIL(sim, has_session(core, is_due))
     tracking_changed(core, slice_text(key), 0);
+    /* A real change is noticed after an iteration's commands, so the reply cannot end in the same one. */
+    const uint64_t turn = core->stats.turns_total;
+    RUN_UNTIL(sim, core->stats.turns_total > turn)
     core->queries->count -= 1000;
     return cache;
 }
@@ -211,6 +214,7 @@ TEST(twopc_tracking, invalidation_overtakes_a_short_reply_in_slices)
                                                         query_has_begun);
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     EXPECT_TEXT(scenario_call(cache, "PING"), "+PONG\r\n");
 
     cache = invalidate_during_query(sim, BYSTANDER, "b", 2500, query_has_begun);
@@ -219,13 +223,41 @@ TEST(twopc_tracking, invalidation_overtakes_a_short_reply_in_slices)
     scenario_end(sim);
 }
 
-TEST(twopc_tracking, invalidation_follows_a_long_reply_in_slices)
+static bool is_inside_reply(const struct session *session)
+{
+    return session->replies.is_inside_reply;
+}
+
+TEST(twopc_tracking, long_reply_in_slices_first_empties_the_cache)
 {
     struct sim *sim = begin(82);
     struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 16000,
-                                                        push_is_inside_reply);
+                                                        is_inside_reply);
+    EXPECT_TEXT(receive(cache), INVALIDATE "_\r\n");
     EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
+    scenario_end(sim);
+}
+
+/* Returns whether a routed reply of @size bytes follows an invalidation of all keys. */
+static bool empties_cache(struct sim_session *cache, uint32_t size)
+{
+    bool is_emptied = false;
+    fill(cache);
+    sim_session_send(cache, "EVAL_RO \"return ('x'):rep(%u)\" 1 p", size);
+    const char *reply = receive(cache);
+    for (; starts_with(reply, INVALIDATE); reply = receive(cache))
+        is_emptied |= starts_with(reply, INVALIDATE "_");
+    EXPECT_LT(size, strlen(reply));
+    return is_emptied;
+}
+
+TEST(twopc_tracking, routed_reply_empties_the_cache_only_if_it_is_too_long_to_hold)
+{
+    struct sim *sim = begin(83);
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    EXPECT_FALSE(empties_cache(cache, 600000));
+    EXPECT_TRUE(empties_cache(cache, 1500000));
     scenario_end(sim);
 }
 

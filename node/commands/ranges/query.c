@@ -84,7 +84,6 @@ static void query_free(struct query *query)
     buf_close(&query->to);
     buf_close(&query->pattern);
     buf_close(&query->gathered);
-    buf_close(&query->withheld);
     mem_free(query->part);
     mem_free(query);
 }
@@ -826,22 +825,13 @@ static enum query_result run_slice(struct query *query, struct eval *eval, int64
     return result;
 }
 
-/* Invalidations cannot pass an unfinished reply in the output, even while a router or a hold keeps that reply from the
- * client. So the slice at @begin stays out of @out until the reply is complete or would fill a router's channel. */
-static void withhold_slice(struct query *query, struct buf *out, uint64_t begin, bool is_last)
+/* Invalidations cannot pass a reply that fills a router's channel, even if it is complete. */
+static void add_slice(struct core *core, struct session *session, bool is_last)
 {
-    struct buf *withheld = &query->withheld;
-    const uint64_t size = out->size - begin;
-    const bool is_due = is_last || withheld->size + size >= CHANNEL_WINDOW_SIZE;
-    if (!is_due && size > 0) {
-        buf_append(withheld, out->data + begin, size);
-        out->size = begin;
-    } else if (is_due && withheld->size > 0) {
-        (void)buf_extend(out, withheld->size);
-        memmove(out->data + begin + withheld->size, out->data + begin, size);
-        memcpy(out->data + begin, withheld->data, withheld->size);
-        buf_close(withheld);
-    }
+    STATIC_CHECK(CHANNEL_WINDOW_SIZE <= OUT_PAUSE_SIZE, "a held reply does not pause its query");
+    /* A muted slice is dropped, and leaves no reply open. */
+    replies_add_part(core, session, is_last || session->mute != SESSION_REPLIES,
+                     tracking_is_listening(session) ? CHANNEL_WINDOW_SIZE : 0);
 }
 
 bool query_takes(const struct session *session, const struct command *command,
@@ -863,11 +853,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
     if (session_is_forwarding(session)) return session_defer(session, WAIT_PIPELINE);
-    const uint64_t first = session_end(session);
-    if (session->head.query == NULL) {
-        session->head.has_query_output = false;
-        session->head.query = query_begin(&eval);
-    }
+    if (session->head.query == NULL) session->head.query = query_begin(&eval);
     struct query *query = session->head.query;
     if (query == NULL) {
         core->outcome |= OUTCOME_RAN;
@@ -883,14 +869,9 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     query->reply_begin = query->has_begun ? UINT64_MAX : eval.out->size;
     const enum query_result result = run_slice(query, &eval, &budget);
     shard->work.query_left -= given - budget;
-    if (query->withheld.size > 0 ||
-        (!session->head.has_query_output && tracking_of(session) != NULL))
-        withhold_slice(query, &session->out, before - session->out_base, result == QUERY_DONE);
-    if (session_end(session) != before || result == QUERY_DONE) {
-        session_add_wait(session, (struct session_wait){0});
-    }
+    if (session_end(session) != before || result == QUERY_DONE)
+        add_slice(core, session, result == QUERY_DONE);
     if (result != QUERY_DONE) {
-        session->head.has_query_output |= session_end(session) != first;
         const enum wait_reason reason = wait_of(query, session);
         if (reason == WAIT_RUNNING) core->more = true;
         if (session->head.next_wait == WAIT_NONE) session_defer(session, reason);

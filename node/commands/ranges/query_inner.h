@@ -81,7 +81,6 @@ struct query {
     uint64_t count;      /* Elements in the range, once counted. */
     uint64_t done;       /* Elements sent so far. */
     struct buf gathered; /* Buffers a reply that is sent only when complete. */
-    struct buf withheld; /* The first slices of the reply to a tracking client. */
     /* For a collection stored as subkeys. `past` then reads its elements. */
     bool has_subkeys;
     struct query_subkeys subkeys;

@@ -18,7 +18,6 @@
 #define IN_FLIGHT_SIZE_MAX (4u * MIB)
 #define FETCH_CHUNKS 8u
 #define RETRY_MS 200u
-#define HELD_ROUND (UINT64_MAX - 1) /* A held reply waits for this read round, which never comes. */
 
 STATIC_CHECK(BATCH_SIZE_SOFT + SLICE_BUDGETS_MAX * SLICE_SIZE + VALUE_SIZE_MAX + 2 * KEY_SIZE_MAX <=
                  BATCH_SIZE_MAX,
@@ -72,7 +71,7 @@ void roll_forward_hold_reply(struct shard *shard, struct session *session)
     struct session_wait *wait = session_wait_at(session, session->wait_count - 1);
     if (!wait->wrote) return; /* The record is that of a resolved intent. */
     CHECK(wait->read == 0);
-    wait->read = HELD_ROUND;
+    wait->read = REPLY_ROLL_FORWARD_ROUND;
     shard->roll_forward.holds_reply = true;
 }
 
@@ -84,7 +83,7 @@ bool roll_forward_release_reply(struct shard *shard, struct list *waiting, bool 
     LIST_EACH(struct session, session, waiting, waiting) {
         for (uint32_t i = 0; i < session->wait_count; i++) {
             struct session_wait *wait = session_wait_at(session, i);
-            if (wait->read == HELD_ROUND) wait->read = 0;
+            if (wait->read == REPLY_ROLL_FORWARD_ROUND) wait->read = 0;
         }
     }
     shard->roll_forward.holds_reply = false;

@@ -520,7 +520,7 @@ bool feed_is_full(const struct core *core, const struct feed *feed)
 {
     const struct session *session = feed->push->session;
     const uint64_t pause_size = output_limit_is_half_full(core) ? 1 : FEED_PAUSE_SIZE;
-    return session->closing || session->head.query != NULL || feed->push->held_count > 0 ||
+    return session->closing || session->head.query != NULL || session->replies.message_count > 0 ||
            session_end(session) - session->sent >= pause_size;
 }
 

@@ -1,5 +1,6 @@
 #include "node/pubsub/tracking/tracking.h"
 
+#include "node/acl/login.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/pubsub/push.h"
@@ -38,6 +39,15 @@ struct tracker *tracking_of(const struct session *session)
     return session->push != NULL ? session->push->tracker : NULL;
 }
 
+bool tracking_is_listening(const struct session *session)
+{
+    const struct tracker *tracker = tracking_of(session);
+    if (tracker == NULL) return false;
+    return session->client.is_routed ||
+           (session->protocol == 3 &&
+            (tracker->redirect == 0 || tracker->redirect == session->client.id));
+}
+
 struct tracker *tracking_start(struct core *core, struct session *session)
 {
     struct tracking *tracking = core->tracking;
@@ -52,6 +62,8 @@ struct tracker *tracking_start(struct core *core, struct session *session)
     list_append(&tracking->trackers, &tracker->all);
     if (core->sessions->tracking_count++ == 0) tracking_log_begin(core);
     push->tracker = tracker;
+    session->client.is_tracking = true;
+    session->login->is_sent = false;
     return tracker;
 }
 
@@ -78,6 +90,8 @@ void tracking_stop(struct core *core, struct session *session)
     tracker->void_number = UINT64_MAX;
     mark_busy(tracking, tracker);
     session->push->tracker = NULL;
+    session->client.is_tracking = false;
+    session->login->is_sent = false;
     core->more = true;
     if (--core->sessions->tracking_count == 0) tracking_log_end(tracking);
 }
@@ -117,25 +131,10 @@ static uint64_t answered_number(const struct session *session)
 
 /* ---- writes through this node -------------------------------------------------------------------------------- */
 
-void tracking_executed(struct core *core, const struct session *session, uint64_t begin)
-{
-    if (session_is_proxy(session) || session->wait_count == 0) return;
-    const struct session_wait *wait = session_last_wait(session);
-    if (!wait->wrote) return;
-    reply_holds_add(&core->sessions->reply_holds, session,
-                    (struct held_writes){.begin = begin, .batch = wait->batch});
-}
-
 bool tracking_has_key(struct core *core, struct slice key)
 {
     return tracking_table_find(core, key) != NULL ||
            spans_first(&core->tracking->prefixes, key) != NULL;
-}
-
-bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
-{
-    return tracker->write_number != 0 &&
-           tracking_hold_delays(core, tracker, is_write, core->shard->batches.open->number);
 }
 
 /* ---- messages ------------------------------------------------------------------------------------------------ */
@@ -147,12 +146,8 @@ static void send_to(struct core *core, struct session *session, struct buf *mess
     text->is_invalidation = true;
     text->is_urgent = is_urgent;
     core->tracking->left -= MESSAGE_UNITS + (int64_t)(message->size / WORK_BYTES_PER_TRACKING_UNIT);
-    if (!session->closing) {
-        push_send(core, push_of(session), text);
-    } else if (is_urgent) {
-        push_send_ahead(core, push_of(session), text);
-    }
-    push_release(core, text);
+    push_send(core, push_of(session), text);
+    replies_unref(core, text);
     buf_close(message);
 }
 
@@ -331,7 +326,7 @@ void tracking_read(struct core *core, struct tracker *tracker, uint32_t database
         if (may_cache(core->tracking, tracker, key)) defer(core->tracking, tracker, number, key);
         return;
     }
-    tracking_table_add(core, tracker, key, number);
+    (void)tracking_table_add(core, tracker, key, number);
     /* In broadcast mode a read matters only until it is answered. */
     if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(core->tracking, tracker);
 }
@@ -344,6 +339,54 @@ void tracking_write(struct core *core, struct tracker *tracker, uint32_t databas
     if ((tracker->flags & TRACKING_NOLOOP) == 0 && is_foreign(core->shard, databases, key) &&
         may_cache(core->tracking, tracker, key))
         defer(core->tracking, tracker, number > 1 ? number - 1 : number, key);
+}
+
+/* ---- forwarded scripts --------------------------------------------------------------------------------------- */
+
+void tracking_forward_script(struct core *core, struct tracker *tracker)
+{
+    tracker->script_number = tracking_number(tracker->session);
+    mark_busy(core->tracking, tracker);
+}
+
+void tracking_script_read(struct core *core, struct tracker *tracker, uint64_t index,
+                          uint8_t database, struct slice key)
+{
+    struct tracking *tracking = core->tracking;
+    /* The reader is one of these commands. */
+    const uint64_t first = answered_number(tracker->session) + 1;
+    uint64_t last = tracker->script_number;
+    if (last < first) return;
+    if (key.size == 0) {
+        defer_all(tracker, first, last);
+        return;
+    }
+
+    /* A follower can apply an entry before the leader does, and may then have passed a change of the key. */
+    const uint64_t seen_index = tracking->ordinal > 0 ? tracking->next : tracking->next - 1;
+    if (seen_index > index || is_foreign(core->shard, 1u << database, key) ||
+        misses_broadcast(tracker, key)) {
+        if (may_cache(tracking, tracker, key)) defer_range(tracking, tracker, first, last, key);
+        return;
+    }
+
+    /* Pipelined reads are already recorded, and the list must stay sorted. */
+    if (!list_empty(&tracker->reads)) {
+        const uint64_t newest =
+            LIST_ITEM(tracker->reads.prev, struct tracking_read, of_tracker)->number;
+        if (newest > last) last = newest;
+    }
+    tracking_table_add(core, tracker, key, last)->is_again |= first < last;
+}
+
+/* A leader of release 0.5 reports no reads, so no result of its scripts may stay cached. Any retry can go to one. */
+static void follow_scripts(struct core *core, struct tracker *tracker, uint64_t answered)
+{
+    if (tracker->script_number <= answered) tracker->script_number = 0;
+    if (tracker->script_number == 0 || !session_is_forwarding(tracker->session)) return;
+    const struct peer *leader = peers_find(core->peers, tracker->session->forward.node);
+    if (leader == NULL || leader->level < WIRE_LEVEL_FINALIZE)
+        defer_all(tracker, answered + 1, tracker->script_number);
 }
 
 /* ---- changes ------------------------------------------------------------------------------------------------- */
@@ -434,6 +477,7 @@ static void serve(struct core *core, struct tracker *tracker)
     if (tracker->session != NULL) {
         const uint64_t answered = answered_number(tracker->session);
         send_deferred(core, tracker, answered);
+        follow_scripts(core, tracker, answered);
         if (has_prefixes && answered > tracker->void_number) tracker->void_number = answered;
     }
     LIST_EACH(struct tracking_read, read, &tracker->reads, of_tracker) {
@@ -447,7 +491,7 @@ static void serve(struct core *core, struct tracker *tracker)
     if (tracker->session == NULL) {
         list_remove(&tracker->busy);
         mem_free(tracker);
-    } else if (tracker->due.size == 0 && tracker->all_number == 0 &&
+    } else if (tracker->due.size == 0 && tracker->all_number == 0 && tracker->script_number == 0 &&
                (!has_prefixes || list_empty(&tracker->reads))) {
         list_remove(&tracker->busy);
     }
@@ -495,13 +539,11 @@ void tracking_turn(struct core *core)
     } else {
         tracking->queued_next = tracking->next;
     }
-    tracking_hold_turn(core, tracking, core->stage >= CORE_CLOSING ? 0 : TRACKING_HOLD_TIMEOUT_MS);
+    tracking_hold_turn(core, core->stage >= CORE_CLOSING ? 0 : TRACKING_HOLD_TIMEOUT_MS);
 }
 
 void tracking_close(struct core *core)
 {
     core->tracking->left = INT64_MAX;
-    LIST_EACH(struct reply_hold, hold, &core->sessions->reply_holds.list, all)
-        reply_holds_drop(&core->sessions->reply_holds, hold);
     LIST_EACH(struct tracker, tracker, &core->tracking->busy, busy) serve(core, tracker);
 }

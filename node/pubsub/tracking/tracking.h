@@ -4,6 +4,7 @@
  * on the entries that it applies. Keys are tracked by name, regardless of database.
  *
  *   - A read is recorded before it is evaluated or forwarded. Any write that the read misses is applied here later.
+ *     Only the leader knows what a forwarded script reads, and reports that before the reply (tracking_remote.h).
  *   - The read's reply may still be in flight at that point, and the client would cache a reply that arrived after the
  *     invalidation. So commands are numbered, and the invalidation is deferred until the read has been answered.
  *   - When keys cannot be invalidated individually, clients must drop their whole cache. This happens after a flush,
@@ -21,7 +22,6 @@
 
 #include "node/pubsub/span.h"
 #include "node/runtime/context.h"
-#include "node/session/reply_holds.h"
 #include "node/session/sessions.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
@@ -69,6 +69,9 @@ struct tracker {
     uint64_t all_last;   /* And after each later command up to this one. */
     /* The last write that may invalidate a key of this client; 0: later commands need not wait. */
     uint64_t write_number;
+    uint64_t
+        write_batch; /* The batch of the first write whose reply is held, if this node executed it. */
+    uint64_t script_number; /* The last tracked script that awaits the leader's reply; 0: none. */
     /* Used by node/server/commands/cmd_tracking.c. */
     /* 2 * the number of the last command examined, plus 1 if it was forwarded. */
     uint64_t noted;
@@ -119,6 +122,8 @@ void tracking_close(struct core *core); /* Call after all sessions are closed. *
 
 /* Returns NULL if tracking is off. */
 struct tracker *tracking_of(const struct session *session);
+/* True if the session gets the invalidations of its reads between its own replies. */
+bool tracking_is_listening(const struct session *session);
 /* Enables tracking if it is off. */
 struct tracker *tracking_start(struct core *core, struct session *session);
 void tracking_stop(struct core *core, struct session *session);
@@ -135,14 +140,17 @@ void tracking_read(struct core *core, struct tracker *tracker, uint32_t database
                    struct slice key);
 void tracking_write(struct core *core, struct tracker *tracker, uint32_t databases,
                     struct slice key);
+/* The head command is a script that is forwarded. The leader reports what it reads besides its KEYS. */
+void tracking_forward_script(struct core *core, struct tracker *tracker);
 /* Leader only. Records that a command of @session has just added effects to the open batch: those after the first
  * @effect_count if the open batch is still @batch, otherwise all of them. */
 void tracking_wrote(struct core *core, const struct session *session, uint64_t batch,
                     uint32_t effect_count);
-/* Leader only, while the node has tracking clients. Holds the reply at output position @begin if its command wrote. */
-void tracking_executed(struct core *core, const struct session *session, uint64_t begin);
-/* Holds the next reply of @session until the invalidations for all committed entries are queued. */
-void tracking_hold_until_current(struct core *core, const struct session *session);
+/* Leader only, while the node has tracking clients. Holds the newest reply if its command wrote. */
+void tracking_executed(struct core *core, struct session *session);
+/* Queues the reply that was just appended, and holds it until the invalidations for all committed entries are queued.
+ * The session must have no waits. */
+void tracking_hold_until_current(struct core *core, struct session *session);
 /* Invalidates all keys instead of waiting. Call during or right after tracking_turn(). */
 void tracking_reset(struct core *core);
 /* Returns whether a change of @key may cause an invalidation. */
@@ -159,7 +167,7 @@ void tracking_follow_user(struct core *core, const struct session *session);
 static inline bool tracking_is_used(const struct core *core)
 {
     return core->sessions->tracking_count > 0 || !list_empty(&core->tracking->busy) ||
-           core->sessions->reply_holds.table.count > 0;
+           !list_empty(&core->sessions->holding);
 }
 /* Call each once per event loop iteration: the first after the open batch may have been proposed, the second after
  * entries were applied and replies released. */

@@ -1,29 +1,42 @@
 /* tracking_hold.c - holds the reply to a write until this node has queued the invalidations that the write causes. */
 #include "node/engine/shard.h"
-#include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
+#include "storage/base/check.h"
 
-bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool is_write,
-                          uint64_t open_batch)
+NOINLINE void tracking_executed(struct core *core, struct session *session)
 {
-    const struct reply_hold *hold = reply_holds_find(&core->sessions->reply_holds,
-                                                     tracker->session);
-    if (hold != NULL) return !is_write || hold->first.batch != open_batch;
+    if (session_is_proxy(session) || session->wait_count == 0 || !session_last_wait(session)->wrote)
+        return;
+    const struct session_wait *wait = replies_hold_last(core, session, REPLY_INVALIDATION);
+    struct tracker *tracker = tracking_of(session);
+    if (tracker != NULL && session->replies.hold_counts[REPLY_INVALIDATION] == 1)
+        tracker->write_batch = wait->batch;
+}
+
+bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
+{
+    if (tracker->write_number == 0) return false;
+    if (tracker->session->replies.hold_counts[REPLY_INVALIDATION] > 0)
+        return !is_write || tracker->write_batch != core->shard->batches.open->number;
     if (session_is_forwarding(tracker->session)) return !is_write;
     if (tracker->write_number < tracking_number(tracker->session)) tracker->write_number = 0;
     return false;
 }
 
-void tracking_hold_until_current(struct core *core, const struct session *session)
+void tracking_hold_until_current(struct core *core, struct session *session)
 {
-    if (core->sessions->tracking_count == 0) return;
-    reply_holds_add(
-        &core->sessions->reply_holds, session,
-        (struct held_writes){.begin = session_end(session), .ticket = readindex_want(core)});
+    CHECK(session->wait_count == 0);
+    if (core->sessions->tracking_count == 0) {
+        session_add_wait(session, (struct session_wait){0});
+        return;
+    }
+    struct session_wait *entry = replies_add_held(core, session, REPLY_INVALIDATION);
+    entry->has_ticket = true;
+    entry->index = readindex_want(core);
 }
 
 void tracking_reset(struct core *core)
@@ -32,63 +45,59 @@ void tracking_reset(struct core *core)
     tracking_changed_all(core);
 }
 
-/* Returns true once the log was processed up to the last of @writes. */
-static bool is_processed(struct core *core, const struct tracking *tracking,
-                         struct held_writes *writes)
+/* Starts the timeout of a held @entry, and finds a log index that covers its write. */
+static void resolve_index(const struct core *core, struct session_wait *entry)
 {
-    const struct shard *shard = core->shard;
-    if (writes->batch > shard->batches.retired_number) return false;
-    if (writes->since_ms == 0) writes->since_ms = core->now_ms;
-    if (writes->index == 0) {
-        uint64_t index = 0;
-        if (writes->ticket != 0 && readindex_get(core, writes->ticket, &index) != READINDEX_OK)
-            return false;
-        if (writes->reported > index) index = writes->reported;
-        const uint64_t applied = store_applied_index(shard->store);
-        writes->index = index > applied ? index : applied;
+    uint64_t index = 0;
+    if (entry->since_ms == 0) entry->since_ms = (uint32_t)core->now_ms;
+    if (entry->has_ticket && readindex_get(core, entry->index, &index) == READINDEX_OK) {
+        entry->has_ticket = false;
+        entry->index = index;
     }
-    return writes->index < tracking->queued_next;
+    if (entry->index == 0) entry->index = store_applied_index(core->shard->store);
 }
 
-/* Returns true if the replies to @writes may be sent. After @timeout_ms, a full invalidation replaces the wait. */
-static bool settle(struct core *core, struct tracking *tracking, struct held_writes *writes,
-                   uint64_t timeout_ms)
+static bool is_processed(const struct core *core, const struct session_wait *entry)
 {
-    if (core->sessions->tracking_count == 0 || is_processed(core, tracking, writes)) return true;
-    if (writes->since_ms == 0 || core->now_ms - writes->since_ms < timeout_ms) return false;
-    tracking_reset(core);
-    return true;
+    return core->sessions->tracking_count == 0 ||
+           (!entry->has_ticket && entry->index < core->tracking->queued_next);
 }
 
-static void advance(struct core *core, struct tracking *tracking, struct reply_hold *hold,
-                    struct session *session, uint64_t timeout_ms)
+/* After @timeout_ms, an invalidation of all keys replaces the wait. */
+static void advance(struct core *core, struct session *session, uint64_t timeout_ms)
 {
+    const struct replies *replies = &session->replies;
+    uint32_t processed_count = 0;
+    bool is_late = false;
+    for (uint32_t i = 0; i < replies->held_count; i++) {
+        struct session_wait *entry = replies_at(session, i);
+        if (!replies_has_hold(entry, REPLY_INVALIDATION)) continue;
+        resolve_index(core, entry);
+        if (is_processed(core, entry)) {
+            processed_count++;
+        } else if ((uint32_t)core->now_ms - entry->since_ms >= timeout_ms) {
+            is_late = true;
+        }
+    }
+
+    /* A client's own invalidations lie behind all of its replies, so these are released together. */
     const struct tracker *tracker = tracking_of(session);
-    /* Its own invalidations lie behind all of its replies, so these are released at once. */
     const bool is_ordered = tracker != NULL && tracker->write_number != 0;
-    while (settle(core, tracking, &hold->first, timeout_ms)) {
-        sessions_mark_dirty(core, session);
-        if (hold->next.begin == 0) {
-            reply_holds_drop(&core->sessions->reply_holds, hold);
-            if (!is_ordered) return;
-            if (session->head.query == NULL) push_settle(core, session);
-            if (session_input(session) > 0) core->more = true;
-            return;
-        }
-        hold->first = hold->next;
-        hold->next = (struct held_writes){0};
-        if (!is_ordered) hold->limit = hold->first.begin;
+    if (!is_late && processed_count < (is_ordered ? replies->hold_counts[REPLY_INVALIDATION] : 1))
+        return;
+    if (is_late) tracking_reset(core);
+    for (uint32_t i = 0; i < replies->held_count; i++) {
+        struct session_wait *entry = replies_at(session, i);
+        if (is_late || is_processed(core, entry))
+            replies_clear_hold(session, entry, REPLY_INVALIDATION);
     }
+    if (is_ordered && session_input(session) > 0) core->more = true; /* See tracking_delays(). */
 }
 
-void tracking_hold_turn(struct core *core, struct tracking *tracking, uint64_t timeout_ms)
+void tracking_hold_turn(struct core *core, uint64_t timeout_ms)
 {
-    LIST_EACH(struct reply_hold, hold, &core->sessions->reply_holds.list, all) {
-        struct session *session = sessions_find(core, hold->link.hash);
-        if (session == NULL) {
-            reply_holds_drop(&core->sessions->reply_holds, hold);
-        } else {
-            advance(core, tracking, hold, session, timeout_ms);
-        }
+    LIST_EACH(struct session, session, &core->sessions->holding, replies.holding) {
+        if (session->replies.hold_counts[REPLY_INVALIDATION] > 0)
+            advance(core, session, timeout_ms);
     }
 }

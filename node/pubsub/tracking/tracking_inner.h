@@ -28,8 +28,8 @@ struct tracking_read {
 
 /* Returns NULL if no client has read the key. */
 struct tracking_key *tracking_table_find(const struct core *core, struct slice name);
-void tracking_table_add(struct core *core, struct tracker *tracker, struct slice name,
-                        uint64_t number);
+struct tracking_read *tracking_table_add(struct core *core, struct tracker *tracker,
+                                         struct slice name, uint64_t number);
 /* Frees @read, and its key if this was the key's last read. */
 void tracking_table_remove(struct tracking *tracking, struct tracking_read *read);
 
@@ -40,17 +40,17 @@ struct session *tracking_find_listener(const struct core *core, uint64_t client_
 /* As tracking_send(), to a given session. Does nothing if the session cannot receive messages. */
 void tracking_deliver(struct core *core, struct session *listener, struct slice keys,
                       uint64_t count);
+/* A forwarded script has read @key, or any key if that is empty, after the leader had applied the log up to @index. */
+void tracking_script_read(struct core *core, struct tracker *tracker, uint64_t index,
+                          uint8_t database, struct slice key);
 /* @writer is the id of a session that must not be notified; 0: none. */
 void tracking_changed(struct core *core, struct slice key, uint64_t writer);
 void tracking_changed_all(struct core *core);
 
 /* ---- tracking_hold.c ---- */
 
-/* See tracking_delays(). */
-bool tracking_hold_delays(const struct core *core, struct tracker *tracker, bool is_write,
-                          uint64_t open_batch);
 /* Releases replies. Call after the invalidations of this iteration are queued, so that they are sent first. */
-void tracking_hold_turn(struct core *core, struct tracking *tracking, uint64_t timeout_ms);
+void tracking_hold_turn(struct core *core, uint64_t timeout_ms);
 
 /* ---- tracking_log.c ---- */
 

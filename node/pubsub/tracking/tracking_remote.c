@@ -1,6 +1,7 @@
 #include "node/pubsub/tracking/tracking_remote.h"
 
 #include "node/acl/login.h"
+#include "node/engine/shard.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/session/session.h"
@@ -16,7 +17,7 @@
 STATIC_CHECK(KEYS_SIZE_MAX + 4 * KIB <= PEER_WHOLE_SIZE_MAX, "a frame travels whole");
 STATIC_CHECK(PEERS_MAX <= 16, "push.tracking_peers has a bit for each peer");
 
-enum kind { KIND_INVALIDATE = 1, KIND_GONE, KIND_HEARTBEAT, KIND_ACK };
+enum kind { KIND_INVALIDATE = 1, KIND_GONE, KIND_HEARTBEAT, KIND_ACK, KIND_READ };
 
 static uint32_t place_of(const struct core *core, const struct peer *peer)
 {
@@ -190,6 +191,48 @@ static enum err receive_invalidation(struct core *core, struct peer *peer, uint6
     return OK;
 }
 
+/* ---- reads of forwarded scripts -------------------------------------------------------------- */
+
+void tracking_remote_report_read(struct core *core, struct session *proxy, uint8_t database,
+                                 struct slice key)
+{
+    struct session_proxy *state = &proxy->proxy;
+    struct peer *peer = peers_find(core->peers, state->origin_node);
+    if (peer == NULL || key.size == 0 || key.size > KEY_SIZE_MAX) return;
+    if (state->reported_number != tracking_number(proxy)) state->reported_size = 0;
+    state->reported_number = tracking_number(proxy);
+    if (state->reported_size > KEYS_SIZE_MAX) return;
+
+    /* A script may read millions of keys. Then one last report stands for all of them. */
+    state->reported_size += peer_queued(peer) > QUEUE_SIZE_MAX
+                                ? KEYS_SIZE_MAX + 1
+                                : WIRE_HEADER_SIZE + (uint32_t)key.size;
+    struct buf body = {0};
+    buf_u8(&body, KIND_READ);
+    buf_u64(&body, state->origin_session);
+    buf_u64(&body, store_applied_index(core->shard->store));
+    buf_u8(&body, database);
+    if (state->reported_size <= KEYS_SIZE_MAX) buf_append(&body, key.data, key.size);
+    /* A restarted origin has given the session's number to another client, which must not learn the key. */
+    if (peer->identity.incarnation == state->origin_incarnation &&
+        !peer_send(core->peers, peer, WIRE_TRACKING, buf_slice(&body)))
+        state->has_lost_report = true;
+    buf_close(&body);
+}
+
+static enum err receive_read(struct core *core, uint64_t session_id, struct reader *reader)
+{
+    const uint64_t index = reader_u64(reader);
+    const uint8_t database = reader_u8(reader);
+    const struct slice key = slice_of(reader->at, (uint64_t)(reader->end - reader->at));
+    if (reader->bad || database >= SPACE_DATABASES || key.size > KEY_SIZE_MAX) return ERR_CORRUPT;
+
+    const struct session *session = sessions_find(core, session_id);
+    if (session != NULL && tracking_of(session) != NULL)
+        tracking_script_read(core, tracking_of(session), index, database, key);
+    return OK;
+}
+
 /* ---- both ------------------------------------------------------------------------------------ */
 
 enum err tracking_remote_receive(struct core *core, const struct wire_frame *frame)
@@ -201,6 +244,7 @@ enum err tracking_remote_receive(struct core *core, const struct wire_frame *fra
     const uint64_t epoch = kind == KIND_HEARTBEAT ? reader_u64(&reader) : 0;
     if (reader.bad) return ERR_CORRUPT;
     if (kind == KIND_INVALIDATE) return receive_invalidation(core, peer, number, &reader);
+    if (kind == KIND_READ) return receive_read(core, number, &reader);
     if (peer == NULL) return OK;
 
     struct tracking_target *target = &core->remote_tracking->targets[place_of(core, peer)];

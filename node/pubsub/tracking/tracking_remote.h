@@ -1,4 +1,4 @@
-/* tracking_remote.h - CLIENT TRACKING REDIRECT to a client of another node.
+/* tracking_remote.h - tracking across nodes: REDIRECT to a client of another node, and the reads of forwarded scripts.
  *
  * The tracker's node sends the invalidations to the listener's node. None may be lost unnoticed, so it also sends
  * heartbeats. If they are not acknowledged, the connection breaks or its queue is full, the node disconnects those
@@ -10,7 +10,8 @@
  *   1 INVALIDATE  u64 client ID, sized name of the tracker's user, u32 count (0: all keys), the keys as bulk strings
  *   2 GONE        u64 client ID of a listener that does not exist
  *   3 HEARTBEAT   u64 the sender's monotonic time, u64 epoch
- *   4 ACK         u64 that time */
+ *   4 ACK         u64 that time
+ *   5 READ        u64 session at the origin, u64 the leader's applied index, u8 database, the key (empty: any key) */
 #ifndef KV_PUBSUB_TRACKING_TRACKING_REMOTE_H
 #define KV_PUBSUB_TRACKING_TRACKING_REMOTE_H
 
@@ -58,6 +59,12 @@ void tracking_remote_listen(struct core *core, struct session *listener, uint64_
                             uint64_t epoch);
 /* Call when the incoming connection from @node is closed. */
 void tracking_remote_lost(struct core *core, uint64_t node);
+
+/* ---- the leader ---- */
+
+/* Tells the origin of @proxy that its script is about to read @key. The report precedes the reply on the same link. */
+void tracking_remote_report_read(struct core *core, struct session *proxy, uint8_t database,
+                                 struct slice key);
 
 /* ---- both ---- */
 

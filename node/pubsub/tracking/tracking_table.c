@@ -52,8 +52,8 @@ static struct tracking_read *read_of(struct tracking *tracking, struct tracker *
     return read;
 }
 
-void tracking_table_add(struct core *core, struct tracker *tracker, struct slice name,
-                        uint64_t number)
+struct tracking_read *tracking_table_add(struct core *core, struct tracker *tracker,
+                                         struct slice name, uint64_t number)
 {
     struct tracking *tracking = core->tracking;
     struct tracking_key *key = key_of(core, name);
@@ -66,6 +66,7 @@ void tracking_table_add(struct core *core, struct tracker *tracker, struct slice
     list_append(&tracker->reads, &read->of_tracker);
     list_remove(&key->age);
     list_append(&tracking->ages, &key->age);
+    return read;
 }
 
 void tracking_table_remove(struct tracking *tracking, struct tracking_read *read)

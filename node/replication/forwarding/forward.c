@@ -8,7 +8,6 @@
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
-#include "node/session/reply_holds.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
 #include "storage/base/check.h"
@@ -70,7 +69,6 @@ static void pop(struct session *session)
 {
     if (session->forward.unsent == session->forward.queue.count) session->forward.unsent--;
     session->forward.failing_ms = 0;
-    session->forward.popped++;
     pending_pop(&session->forward.queue);
 }
 
@@ -268,7 +266,12 @@ static bool send_login(struct core *core, struct session *session, struct peer *
         buf_sized(out, slice_text(session->trace != NULL ? session->trace : ""));
         buf_u8(out, session->is_trace_for_exec);
     }
-    if (peer->level >= WIRE_LEVEL_LARGE && session->no_touch) buf_u8(out, 1);
+    if (peer->level >= WIRE_LEVEL_FINALIZE) {
+        buf_u8(out, session->no_touch);
+        buf_u8(out, session->client.is_tracking);
+    } else if (peer->level >= WIRE_LEVEL_LARGE && session->no_touch) {
+        buf_u8(out, 1);
+    }
     CHECK(peer_frame_end(peer, start));
     session->login->is_sent = true;
     return true;
@@ -465,9 +468,11 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
         buf_append(&session->out, reply.data, reply.size);
     }
     if (forward->is_write && core->sessions->tracking_count > 0) {
-        const uint64_t ticket = index == 0 ? readindex_want(core) : 0;
-        reply_holds_add(&core->sessions->reply_holds, session,
-                        (struct held_writes){.begin = end, .ticket = ticket, .reported = index});
+        struct session_wait *entry = replies_add_held(core, session, REPLY_INVALIDATION);
+        entry->has_ticket = index == 0;
+        entry->index = index == 0 ? readindex_want(core) : index;
+    } else {
+        session_add_wait(session, (struct session_wait){0});
     }
     if (forward->is_exec) session_note_exec(session, reply, NULL);
     if (forward->is_mute) session_drop_replies(session, end, 0);
@@ -528,7 +533,6 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
         if (reply.size > 0 && reply.data[0] == '-' && withholds(core, session, reply)) return OK;
         if (!take_reply(core, session, reply, count == 1 ? frame->owner : NULL, index))
             return ERR_CORRUPT;
-        session_add_wait(session, (struct session_wait){0});
         pop(session);
         session->forward.answered++;
         session->forward.moved_ms = core->now_ms;

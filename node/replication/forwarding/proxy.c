@@ -88,6 +88,7 @@ static bool read_client(struct session *proxy, struct reader *reader)
     const struct slice trace = reader_sized(reader);
     const bool is_for_exec = reader_u8(reader) != 0;
     proxy->no_touch = reader->at != reader->end && reader_u8(reader) != 0;
+    proxy->client.is_tracking = reader->at != reader->end && reader_u8(reader) != 0;
     if (reader->bad || name.size > CLIENT_TEXT_SIZE_MAX) return false;
     traceparent_drop(proxy);
     if (!traceparent_set(proxy, trace, is_for_exec)) return false;
@@ -282,11 +283,13 @@ static bool send_replies(struct core *core, struct session *proxy, uint32_t coun
     if (peer != NULL) {
         struct fragment_lane *lane = peer_lane(peer, WIRE_FORWARD_REPLY);
         if (fragment_token(lane) == proxy->id || (is_big && fragment_lane_busy(lane))) return false;
-        is_sent = is_big ? send_big_reply(core, proxy, peer)
-                         : send_small_replies(core, proxy, peer, count);
+        if (!proxy->proxy.has_lost_report)
+            is_sent = is_big ? send_big_reply(core, proxy, peer)
+                             : send_small_replies(core, proxy, peer, count);
         if (is_big && is_sent) return false; /* sent in fragments */
         if (!is_sent && peer->is_connected) {
-            /* The peer's queue is full. A reply must not be skipped, so close the connection to notify the origin. */
+            /* A reply or a report of reads must not be skipped, so close the connection to notify the origin. */
+            proxy->proxy.has_lost_report = false;
             core->net->peer_close(core->net->context, proxy->proxy.origin_node);
         }
     }

@@ -4,7 +4,6 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
-#include "node/session/reply_holds.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
 #include "storage/base/check.h"
@@ -233,14 +232,6 @@ static enum blocking_step reply_from_receipt(struct blocked *blocked)
     struct session *session = blocked->session;
     if (returns_element(blocked)) return BLOCKING_DONE;
     if (blocked->reply.size > 0) {
-        struct core *core = blocked->core;
-        /* The entry is applied, but its invalidations may not be queued yet. */
-        if (core->sessions->tracking_count > 0) {
-            reply_holds_add(
-                &core->sessions->reply_holds, session,
-                (struct held_writes){.begin = session_end(session),
-                                     .reported = store_applied_index(core->shard->store)});
-        }
         buf_append(&session->out, blocked->reply.data, blocked->reply.size);
         if (blocked->is_exec) session_note_exec(session, buf_slice(&blocked->reply), NULL);
     } else {
@@ -249,7 +240,12 @@ static enum blocking_step reply_from_receipt(struct blocked *blocked)
         (void)pending_withhold_output(blocked->core, session, begin); /* The command ends anyway. */
         blocked->core->stats.uncertain_total++;
     }
-    session_add_wait(session, (struct session_wait){0});
+    /* The entry is applied, but its invalidations may not be queued yet. */
+    if (blocked->core->sessions->tracking_count > 0) {
+        (void)replies_add_held(blocked->core, session, REPLY_INVALIDATION);
+    } else {
+        session_add_wait(session, (struct session_wait){0});
+    }
     return BLOCKING_DONE;
 }
 
@@ -455,11 +451,12 @@ void relay_retain(struct core *core, struct session *session, const struct comma
     retained->is_exec = command->kind == COMMAND_TRANSACTION;
 }
 
-/* True if the retained request has the only unreleased reply, and the next command has not begun. */
+/* True if the retained request has the only undecided reply, which is not muted, and the next command has not begun. */
 static bool can_take_back(const struct session *session)
 {
+    const uint64_t begin = replies_begin(session, session->replies.held_count);
     if (session->client.retained.request.size == 0 ||
-        session->client.retained.reply_begin != session->released)
+        session->client.retained.reply_begin != begin || begin == session_end(session))
         return false;
     if (session->wait_count != 1 || session_last_wait(session)->end != session_end(session))
         return false;
@@ -492,8 +489,8 @@ static void take_back(struct core *core, struct session *session)
     blocked->order.term = retained->term;
     blocked->away = (struct blocking_remote){
         .fate = BLOCKING_IN_DOUBT, .own_index = index, .lost_ms = core->now_ms};
-    buf_append(&blocked->reply, session->out.data + (session->released - session->out_base),
-               wait->end - session->released);
+    buf_append(&blocked->reply, session->out.data + (retained->reply_begin - session->out_base),
+               wait->end - retained->reply_begin);
 }
 
 void relay_deposed(struct core *core, struct session *session, uint64_t retired_batch,
@@ -510,5 +507,5 @@ void relay_deposed(struct core *core, struct session *session, uint64_t retired_
     } else {
         pending_disconnect(core, session);
     }
-    session_drop_replies(session, session->released, 0);
+    session_drop_replies(session, replies_begin(session, session->replies.held_count), 0);
 }

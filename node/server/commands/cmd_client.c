@@ -102,6 +102,7 @@ void cmd_client_gone(struct core *core, struct session *session)
     if (session->route != NULL) router_drop(session);
     txn_drop(core, session);
     push_drop(core, session);
+    replies_drop_messages(core, session);
     query_drop(session);
     output_limit_drop(core, session);
     login_close(core, session);

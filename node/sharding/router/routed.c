@@ -142,9 +142,11 @@ void routed_receive(struct core *core, struct session *session, struct slice mes
         break;
     case ROUTED_FENCE:
         session->client.is_routed = true;
-        tracking_hold_until_current(core, session);
+        /* A router sends nothing else on this channel. */
+        reader.bad = session->wait_count > 0 || session_is_proxy(session);
+        if (reader.bad) break;
         resp_put_simple(&session->out, "OK");
-        session_add_wait(session, (struct session_wait){0});
+        tracking_hold_until_current(core, session);
         break;
     case ROUTED_SLOTS: reply_slots(core->shard, session); break;
     default: reader.bad = true; break;
@@ -293,11 +295,7 @@ void routed_prove(struct core *core, struct session *session, uint64_t begin)
     uint8_t *reply = buf_extend(&session->out, proof.size) - size;
     memmove(reply + proof.size, reply, size);
     memcpy(reply, proof.data, proof.size);
-    if (session->wait_count > 0) {
-        session_wait_at(session, session->wait_count - 1)->end += proof.size;
-    } else {
-        session->released += proof.size;
-    }
+    replies_extend(session, begin, proof.size);
     buf_close(&slots);
     buf_close(&proof);
 }

@@ -7,6 +7,7 @@
 #include "node/runtime/sharding.h"
 #include "node/session/sessions.h"
 #include "node/sharding/router/router_cursor.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -138,6 +139,14 @@ bool router_is_stalled(struct router_client *client, uint64_t room)
     if (session_end(client->session) - client->session->sent < room) return false;
     client->route.is_stalled = true;
     return true;
+}
+
+NOINLINE void router_add_part(struct router_client *client, bool is_last, bool is_mute)
+{
+    client->route.is_streaming = !is_last;
+    /* Up to this size, a held reply does not stall the router. */
+    replies_add_part(client->router->core, client->session, is_last || is_mute,
+                     tracking_is_listening(client->session) ? OUTPUT_PAUSE_SIZE : 0);
 }
 
 static NOINLINE void serve_invalidations(struct router_client *client)

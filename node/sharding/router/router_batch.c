@@ -6,6 +6,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/runtime/reply_scan.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/check.h"
 

@@ -329,7 +329,7 @@ enum split_step router_fanin_serve(struct fanin *feed)
     feed->rules_hash = session->login->rules_hash;
     for (uint64_t idle = 0, ready = 0; (ready = active_shards(feed) & ~idle) != 0;) {
         if (router_is_stalled(feed->client,
-                              push_held_size(session->push) > 0 ? 0 : FEED_PAUSE_SIZE))
+                              session->replies.message_size > 0 ? 0 : FEED_PAUSE_SIZE))
             return SPLIT_WAITS;
         if ((feed->unserved & ready) == 0) feed->unserved = ready;
         const uint64_t shard = (uint64_t)__builtin_ctzll(feed->unserved & ready);

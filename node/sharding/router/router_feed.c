@@ -217,7 +217,7 @@ static enum split_step advance(struct router_client *client, struct router_feed 
     if (feed->fanin != NULL) return router_fanin_serve(feed->fanin);
     if (feed->rules_hash != session->login->rules_hash) suspend(client, feed);
     if (feed->upstream == NULL) return resume(client, feed);
-    if (router_is_stalled(client, push_held_size(session->push) > 0 ? 0 : FEED_PAUSE_SIZE))
+    if (router_is_stalled(client, session->replies.message_size > 0 ? 0 : FEED_PAUSE_SIZE))
         return SPLIT_WAITS;
     const enum router_input input = router_upstream_read(client, feed->upstream, READ_WHOLE,
                                                          &bytes);

@@ -7,31 +7,10 @@
 #include "node/runtime/sharding.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/mem.h"
-#include "node/pubsub/push.h"
 
 /* A replica without a leader replies after its own timeout, which must count as a stall. */
 #define TIMEOUT_MS (TRACKING_HOLD_TIMEOUT_MS * 4 / 5)
 #define ARGS_MAX 1024u /* A longer command is assumed to use all shards of its database. */
-
-/* One of these changes whenever a session releases a reply. */
-struct progress {
-    uint64_t number, pending_count, wait_count;
-    /* A relayed command is sent and answered before it has a number (node/replication/forwarding/relay.h). */
-    uint64_t routed_count, popped;
-};
-
-struct fence {
-    struct reply_limit limit; /* First: the table returns this. */
-    struct list all;
-    uint64_t session;
-    uint64_t shards;
-    uint64_t number; /* The last write, as tracking_number(). */
-    uint64_t round;  /* The one that it waits for; 0: none. */
-    /* When the last round began: the shards, the end of the output, and the state of the session. */
-    uint64_t round_shards, end;
-    struct progress progress;
-    bool was_streaming;
-};
 
 /* A shard has one request in flight, which stands for all rounds that began before it was sent. */
 struct fence_shard {
@@ -40,7 +19,6 @@ struct fence_shard {
 };
 
 struct router_fences {
-    struct list all;
     uint64_t round;
     uint64_t asked;   /* The shards with a request in flight. */
     uint64_t stalled; /* Those whose last request failed. No reply waits for them. */
@@ -52,43 +30,22 @@ struct router_fences {
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-static void add(struct router *router, const struct session *session, uint64_t shards,
-                uint64_t number)
+/* The replies of @session up to that of command @number will wait for the @shards. */
+static void add(struct router *router, struct session *session, uint64_t shards, uint64_t number)
 {
-    struct reply_holds *holds = &router->core->sessions->reply_holds;
-    struct fence *fence = (struct fence *)reply_holds_find_limit(holds, session);
-    if (fence == NULL) {
-        fence = mem_zero(sizeof *fence);
-        fence->session = session->id;
-        reply_holds_add_limit(holds, session, &fence->limit);
-        fence->limit.is_inside_reply = push_is_inside_reply(session);
-        list_append(&router->fences->all, &fence->all);
-    }
-    fence->shards |= shards;
-    if (number > fence->number) fence->number = number;
-}
-
-static void drop(struct router *router, struct fence *fence)
-{
-    reply_holds_drop_limit(&router->core->sessions->reply_holds, &fence->limit);
-    list_remove(&fence->all);
-    mem_free(fence);
-}
-
-static bool has_write(const struct pending_queue *queue)
-{
-    for (uint32_t i = 0; i < queue->count; i++) {
-        if (pending_at(queue, i)->is_write) return true;
-    }
-    return false;
+    struct replies *replies = &session->replies;
+    if (shards == 0) return;
+    replies_start_holding(router->core, session);
+    replies->fence_shards |= shards;
+    if (number > replies->fence_number) replies->fence_number = number;
 }
 
 static void add_pending_writes(struct router *router, uint64_t shards)
 {
     LIST_EACH(struct session, session, &router->core->sessions->all, all) {
         if (session_is_upstream(session)) continue;
-        if (has_write(&session->forward.queue) ||
-            (session->route != NULL && has_write(&session->route->queue)))
+        if (pending_has_write(&session->forward.queue) ||
+            (session->route != NULL && pending_has_write(&session->route->queue)))
             add(router, session, shards, tracking_number(session) - 1);
         if (session->head.task.job != NULL) add(router, session, shards, tracking_number(session));
     }
@@ -99,7 +56,6 @@ static void start(struct router *router)
 {
     if (router->fences != NULL) return;
     router->fences = mem_zero(sizeof *router->fences);
-    list_init(&router->fences->all);
     add_pending_writes(router, router->shards);
 }
 
@@ -184,7 +140,7 @@ NOINLINE void router_fence_command(struct core *core, struct session *session,
 
     start(router);
     const uint64_t shards = shards_of_call(router, session, call) | router->fences->moved;
-    if (shards != 0) add(router, session, shards, tracking_number(session));
+    add(router, session, shards, tracking_number(session));
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
@@ -226,61 +182,45 @@ static void ask(struct router *router, uint64_t shards)
     }
 }
 
-static void begin_round(struct router *router, struct fence *fence, const struct session *session)
+/* True once the last fenced write has a reply that a loss of leadership cannot take back. */
+static bool is_answered(const struct session *session)
 {
-    const uint64_t routed_count = session->route != NULL ? session->route->pending_count : 0;
-    const struct progress progress = {.number = tracking_number(session),
-                                      .pending_count = session->forward.queue.count + routed_count,
-                                      .wait_count = session->wait_count,
-                                      .routed_count = routed_count,
-                                      .popped = session->forward.popped};
-    /* Push messages wait for no shard. Otherwise each invalidation of all keys would cause another. */
-    const bool has_replies = memcmp(&progress, &fence->progress, sizeof progress) != 0;
-    fence->round = ++router->fences->round;
-    fence->round_shards = has_replies ? fence->shards & router->fences->cached : 0;
-    fence->end = session->released;
-    fence->progress = progress;
-    fence->was_streaming = push_is_inside_reply(session);
+    const uint64_t pending_count = session->forward.queue.count +
+                                   (session->route != NULL ? session->route->pending_count : 0);
+    return tracking_number(session) > session->replies.fence_number + pending_count &&
+           (session->wait_count == 0 || !session->client.may_be_worker);
 }
 
-/* False if that has freed @fence. */
-static bool end_round(struct router *router, struct fence *fence, struct session *session)
+/* Returns those of the @shards that have not completed @round. */
+static uint64_t awaited_shards(const struct router *router, uint64_t shards, uint64_t round)
 {
-    fence->round = 0;
-    fence->limit.position = fence->end;
-    fence->limit.is_inside_reply = fence->was_streaming;
-    sessions_mark_dirty(router->core, session);
-    if (fence->progress.wait_count > 0 ||
-        fence->progress.number <= fence->number + fence->progress.pending_count)
-        return true;
-    drop(router, fence);
-    return false;
+    uint64_t awaited = 0;
+    ROUTER_EACH(id, shards & router->fences->cached & router->shards) {
+        if (router->fences->shards[id].done_round < round) awaited |= ROUTER_BIT(id);
+    }
+    return awaited;
 }
 
-static uint64_t awaited_shards(const struct router *router, const struct fence *fence)
+/* Returns the shards that the replies of @session wait for. @is_flushed: no client has anything cached. */
+static uint64_t advance(struct router *router, struct session *session, bool is_flushed)
 {
+    struct replies *replies = &session->replies;
     uint64_t shards = 0;
-    ROUTER_EACH(id, fence->round_shards & router->shards) {
-        if (router->fences->shards[id].done_round < fence->round) shards |= ROUTER_BIT(id);
+    if (replies->fence_shards == 0) return 0;
+    for (uint32_t i = 0; i < replies->held_count; i++) {
+        struct session_wait *entry = replies_at(session, i);
+        if (!replies_has_hold(entry, REPLY_FENCE)) continue;
+        /* The write is committed by now, so each later request to a shard covers it. */
+        if (entry->round == 0) entry->round = ++router->fences->round;
+        if (shards == 0 && !is_flushed)
+            shards = awaited_shards(router, replies->fence_shards, entry->round);
+        if (shards == 0) replies_clear_hold(session, entry, REPLY_FENCE);
     }
-    return shards;
-}
 
-/* Returns the shards that @fence waits for, and may free it. @is_flushed: no client has anything cached. */
-static uint64_t advance(struct router *router, struct fence *fence, bool is_flushed)
-{
-    struct session *session = sessions_find(router->core, fence->session);
-    if (session == NULL) {
-        drop(router, fence);
-        return 0;
-    }
-    do {
-        if (fence->round == 0 && session->released <= fence->limit.position) return 0;
-        if (fence->round == 0) begin_round(router, fence, session);
-        const uint64_t shards = is_flushed ? 0 : awaited_shards(router, fence);
-        if (shards != 0) return shards;
-    } while (end_round(router, fence, session));
-    return 0;
+    if (is_answered(session)) replies->fence_number = 0;
+    if (replies->fence_number == 0 && replies->hold_counts[REPLY_FENCE] == 0)
+        replies->fence_shards = 0;
+    return shards;
 }
 
 NOINLINE void router_fence_turn(struct core *core)
@@ -300,8 +240,8 @@ NOINLINE void router_fence_turn(struct core *core)
         fences->cached |= ROUTER_BIT(0);
     fences->moved &= router->shards;
     if (core->stage < CORE_CLOSING) ask(router, fences->moved & ~fences->stalled);
-    LIST_EACH(struct fence, fence, &router->fences->all, all)
-        shards |= advance(router, fence, false);
+    LIST_EACH(struct session, session, &core->sessions->holding, replies.holding)
+        shards |= advance(router, session, false);
     if (shards == 0) return;
     if (core->stage < CORE_CLOSING) {
         ask(router, shards);
@@ -309,17 +249,17 @@ NOINLINE void router_fence_turn(struct core *core)
     }
     tracking_reset(core);
     fences->moved &= ~fences->stalled;
-    LIST_EACH(struct fence, fence, &router->fences->all, all)
-        (void)advance(router, fence, true); /* It waits for nothing. */
+    LIST_EACH(struct session, session, &core->sessions->holding, replies.holding)
+        (void)advance(router, session, true); /* It waits for nothing. */
 }
 
 void router_fence_close(struct router *router)
 {
     if (router->fences == NULL) return;
-    LIST_EACH(struct fence, fence, &router->fences->all, all) {
-        struct session *session = sessions_find(router->core, fence->session);
-        if (session != NULL) sessions_mark_dirty(router->core, session);
-        drop(router, fence);
+    LIST_EACH(struct session, session, &router->core->sessions->holding, replies.holding) {
+        session->replies.fence_number = session->replies.fence_shards = 0;
+        for (uint32_t i = 0; i < session_entry_count(session); i++)
+            replies_clear_hold(session, replies_at(session, i), REPLY_FENCE);
     }
     for (uint32_t id = 0; id < SHARDS_MAX; id++) rpc_close(&router->fences->shards[id].rpc);
     mem_free(router->fences);

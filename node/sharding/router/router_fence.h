@@ -8,7 +8,8 @@
  * After a migration, the source's replica may lag, and a pending write may use other shards than expected. So all
  * writes wait for the shards of a migration until those have caught up.
  *
- * Replies reach a session in several ways, so all of its output is held while it has such a write pending. */
+ * While a session has such a write pending, its reply queue gives each new reply the hold REPLY_FENCE. Push messages
+ * get none, because each invalidation of all keys would otherwise cause another. */
 #ifndef KV_SHARDING_ROUTER_ROUTER_FENCE_H
 #define KV_SHARDING_ROUTER_ROUTER_FENCE_H
 

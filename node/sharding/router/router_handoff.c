@@ -75,7 +75,9 @@ static NOINLINE bool offer(struct router_client *client)
         handoff->run_count = 1;
         return false;
     }
-    if (session_awaits_replies(session) || session->sent != session_end(session)) return true;
+    if (session_awaits_replies(session) || session->sent != session_end(session) ||
+        session->replies.mode != REPLIES_DIRECT)
+        return true;
 
     CHECK(handoff->state == HANDOFF_NONE);
     CHECK(client->route.queue.count == 0);
@@ -92,7 +94,9 @@ static NOINLINE bool offer(struct router_client *client)
     client->router->handoff_shards |= ROUTER_BIT(handoff->shard);
     client->written |= ROUTER_BIT(handoff->shard);
     client->route.pending_count = 1;
-    client->route.is_pipe = client->route.is_streaming = true;
+    client->route.is_pipe = true;
+    /* No message may interrupt what the shard sends, so all of that counts as one reply. */
+    router_add_part(client, false, false);
     return true;
 }
 
@@ -166,7 +170,8 @@ static void finish(struct router_client *client)
 
     client->handoff.state = HANDOFF_NONE;
     client->route.pending_count = 0;
-    client->route.is_pipe = client->route.is_streaming = false;
+    client->route.is_pipe = false;
+    router_add_part(client, true, false);
     restart_run(client);
 }
 
@@ -249,7 +254,7 @@ static bool take_leftovers(struct router_client *client, struct channel *channel
     }
     if (router_is_stalled(client, session->unread.room)) return true;
     take(channel, &handoff->output_size, &session->out);
-    session_add_wait(session, (struct session_wait){0});
+    router_add_part(client, false, false);
     if (handoff->output_size > 0) return false;
     finish(client);
     take_over(client);

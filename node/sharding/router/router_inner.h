@@ -8,7 +8,6 @@
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_batch.h"
-#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_handoff.h"
 #include "node/sharding/router/router_pin.h"
 #include "node/sharding/router/router_reads.h"
@@ -150,6 +149,8 @@ void router_disconnect(struct router_client *client);
 bool router_withholds(struct router_client *client, struct slice reply);
 /* True if the client must read before it gets more output. */
 bool router_is_stalled(struct router_client *client, uint64_t room);
+/* Call after a part of a reply was appended to the output, or was dropped because it @is_mute. */
+void router_add_part(struct router_client *client, bool is_last, bool is_mute);
 /* Passes on the invalidations that have arrived. Call before output is sent. */
 void router_relay_invalidations(struct core *core);
 

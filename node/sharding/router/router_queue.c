@@ -426,9 +426,12 @@ static void deliver(struct router_client *client, struct pending_request *reques
         buf_append(&session->out, bytes.data, bytes.size);
     }
     if (request->is_mute) session->out.size = size;
-    session_add_wait(session, (struct session_wait){0});
+    if (is_first && is_last) {
+        session_add_wait(session, (struct session_wait){0});
+    } else {
+        router_add_part(client, is_last, request->is_mute);
+    }
     router_upstream_consume(upstream);
-    client->route.is_streaming = !is_last;
     if (is_last) router_queue_pop(client);
 }
 

@@ -247,8 +247,7 @@ static void flush(struct router_client *client, bool is_last)
     struct buf *reply = &client->split->reply;
     if (!client->split->is_mute) buf_append(&client->session->out, reply->data, reply->size);
     reply->size = 0;
-    session_add_wait(client->session, (struct session_wait){0});
-    client->route.is_streaming = !is_last;
+    router_add_part(client, is_last, client->split->is_mute);
 }
 
 NOINLINE void router_split_serve(struct router_client *client)

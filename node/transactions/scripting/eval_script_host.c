@@ -192,7 +192,7 @@ static void note_rejection(struct eval_script_run *run, const struct eval *part)
 
 static void run_on_keys(struct eval_script_run *run, struct eval *part)
 {
-    cmd_tracking_note_call(part);
+    if (part->session->client.is_tracking) cmd_tracking_note_script_call(run->whole, part);
     if (run->write_set == NULL) {
         eval_part_run(part);
     } else {

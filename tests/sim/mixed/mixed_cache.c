@@ -12,16 +12,26 @@ struct entry {
     uint64_t end_at, end_ms, end_position;
 };
 
+static bool is_cacheable(const struct mixed_op *op)
+{
+    const bool is_script = op->wrapper == MIXED_SCRIPT;
+    if ((op->wrapper != MIXED_ALONE && !is_script) || op->reply.data[0] == RESP_ERROR) return false;
+    /* A script returns the errors of its calls as elements. */
+    if (is_script && memmem(op->reply.data, op->reply.size, "\n-", 2) != NULL) return false;
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (!mixed_form_is(&op->parts[i], "get mget exists strlen hget hgetall lrange smembers "
+                                          "sunion zrange json.get json.mget"))
+            return false;
+    }
+    return true;
+}
+
 void mixed_cache_store(const struct mixed_client *client, const struct mixed_op *op)
 {
     const struct entry entry = {.client = client, .read = *op};
     /* EXISTS needs no read permission, but BCAST does. */
     if ((op->keys & ~mixed_access_visible(op->user, op->database)) != 0) return;
-    if (op->wrapper == MIXED_ALONE && op->reply.data[0] != RESP_ERROR &&
-        mixed_form_is(
-            op->parts,
-            "get mget exists strlen hget hgetall lrange smembers sunion zrange json.get json.mget"))
-        buf_append(&client->mixed->cached, &entry, sizeof entry);
+    if (is_cacheable(op)) buf_append(&client->mixed->cached, &entry, sizeof entry);
 }
 
 static void drop(const struct mixed_client *client, uint64_t keys)

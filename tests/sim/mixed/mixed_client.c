@@ -311,10 +311,6 @@ static void wake(struct sim_session *session, bool is_timer)
                                   : mixed_below(mixed, mixed->features.think_ms + 1));
         }
     }
-    if (session->in.size > 0 && client->next < client->end) {
-        struct mixed_op *op = mixed_op_at(mixed, client->next);
-        if (op->partial_at == 0) op->partial_at = mixed->sim->now;
-    }
     if (session->conn == NULL) mixed_cache_clear(client);
     if (client->next == client->end) {
         if (is_timer && !mixed->is_stopping) send_next(client);

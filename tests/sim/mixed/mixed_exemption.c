@@ -521,21 +521,6 @@ static bool is_topology_unknown(const struct mixed_anomaly *anomaly)
     return causes->is_topology_undelivered || causes->is_topology_forgotten;
 }
 
-/* The caching connection had received a part of a reply that leaves in slices. */
-static bool follows_streamed_reply(const struct mixed_anomaly *anomaly)
-{
-    for (uint32_t id = anomaly->op->id; id < mixed_op_count(anomaly->mixed); id++) {
-        const struct mixed_op *other = mixed_op_at(anomaly->mixed, id);
-        if (other->sent_ms > (uint64_t)anomaly->ms) break;
-        if (other->connection == anomaly->op->connection && other->wrapper == MIXED_ALONE &&
-            other->parts[0].command->query != QUERY_NONE && other->partial_at != 0 &&
-            other->partial_at <= anomaly->end_at &&
-            (other->answered_at == 0 || other->answered_at >= anomaly->end_at))
-            return true;
-    }
-    return false;
-}
-
 /* A node that runs clears its clients' caches in time, even if it reaches no other. */
 static bool awaits_cache_reset(const struct mixed_anomaly *anomaly)
 {

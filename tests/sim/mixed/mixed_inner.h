@@ -78,7 +78,6 @@ struct mixed_op {
     uint64_t committed_ms;                   /* MIXED_NEVER: it has committed nothing. */
     uint64_t executed_at;  /* When a leader executed what it has committed, in microseconds. */
     uint64_t answered_at;  /* In microseconds; 0: no reply arrived. */
-    uint64_t partial_at;   /* When an incomplete part of the reply arrived; 0: none did. */
     uint64_t abandoned_ms; /* When its client gave up without a cause; 0: it did not. */
     bool has_timed_out;    /* It had waited too long for that to look like a half-close. */
     bool is_cache_hit;     /* See mixed_cache.c. */

@@ -22,6 +22,7 @@ struct request {
     struct mixed_client *client;
     struct mixed_op *op;
     bool only_reads, is_simple;
+    bool is_for_cache;       /* A script of plain reads, whose result a tracking client can keep. */
     bool races;              /* Its forms are those of mixed_race.c. */
     bool is_last;            /* The next command is the last of the operation. */
     struct mixed_part whole; /* The command that contains the others. */
@@ -161,10 +162,12 @@ static void choose_parts(struct request *request)
 {
     struct mixed *mixed = request->client->mixed;
     struct mixed_op *op = request->op;
-    const bool may_select = op->wrapper == MIXED_MULTI || op->wrapper == MIXED_SCRIPT;
+    const bool may_select = op->wrapper == MIXED_MULTI ||
+                            (op->wrapper == MIXED_SCRIPT && !request->is_for_cache);
     uint32_t database = op->database;
-    for (uint32_t left = op->wrapper <= MIXED_ONCE ? 1 : 2 + mixed_below(mixed, 4); left > 0;
-         left--) {
+    for (uint32_t left =
+             op->wrapper <= MIXED_ONCE || request->is_for_cache ? 1 : 2 + mixed_below(mixed, 4);
+         left > 0; left--) {
         if (may_select && mixed->features.database_count > 1 && mixed_below(mixed, 8) == 0) {
             database = mixed_below(mixed, mixed->features.database_count);
             add_select(mixed, op, database);
@@ -389,7 +392,10 @@ struct mixed_op *mixed_request_random(struct mixed_client *client, enum mixed_st
                                              : style != STYLE_ANY  ? MIXED_ALONE
                                                                    : choose_wrapper(client));
         struct request request = {.client = client, .op = op, .is_simple = style != STYLE_ANY};
-        request.only_reads = style == STYLE_SIMPLE_READ ||
+        request.is_for_cache = client->is_tracking && style == STYLE_ANY &&
+                               op->wrapper == MIXED_ALONE && mixed_one_in(mixed, 6);
+        if (request.is_for_cache) op->wrapper = MIXED_SCRIPT;
+        request.only_reads = request.is_for_cache || style == STYLE_SIMPLE_READ ||
                              (op->wrapper > MIXED_ONCE && mixed_one_in(mixed, 5));
         request.races = race_percent > 0 && mixed_below(mixed, 100) < race_percent;
         op->watch = client->watch;
