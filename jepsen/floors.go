@@ -73,7 +73,9 @@ func (t *trial) tooLittle() []string {
 	}
 	f := t.count()
 	seconds := int(t.length.Seconds())
-	want("acknowledged operations", f.ok-f.kinds[check.ProbeWrite], okSecondMin*seconds)
+	if t.gray == nil { // A gray run is light on purpose, and its checker counts the samples.
+		want("acknowledged operations", f.ok-f.kinds[check.ProbeWrite], okSecondMin*seconds)
+	}
 	if t.leases {
 		want("lease reads", int(t.leaseReads.Load()), kindOperationsMin)
 	}
@@ -94,10 +96,10 @@ func (t *trial) tooLittle() []string {
 	if t.isAttrition() {
 		want("nodes that died for good", t.nemesis.Happened[nemesis.Attrition], t.nodes-nemesis.Replicas)
 		want("rebuilt replicas", t.nemesis.Rebuilt, t.nodes-nemesis.Replicas)
-	} else if t.history.Sharded {
+	} else if t.history.Sharded && t.gray == nil {
 		want("resharding operations", t.nemesis.Reshards, max(reshardsMin, seconds/leaderSeconds))
 	}
-	if possible > 0 {
+	if possible > 0 && t.gray == nil {
 		want("faults", f.happened, seconds/faultSeconds)
 		want("faults that really happened, in percent", 100*f.happened/max(1, f.intended), happenedPercent)
 	}
@@ -123,7 +125,7 @@ func (t *trial) String() string {
 	sort.Strings(faults)
 	if t.isAttrition() {
 		faults = append(faults, fmt.Sprintf("%d replicas rebuilt", t.nemesis.Rebuilt))
-	} else if t.history.Sharded {
+	} else if t.history.Sharded && t.gray == nil {
 		faults = append(faults, fmt.Sprintf("during %d resharding operations and %d cross-shard prepares",
 			t.nemesis.Reshards, t.prepares.Load()))
 	}

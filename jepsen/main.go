@@ -34,8 +34,8 @@ const (
 
 // A cluster whose members have changed cannot go back to the release before, so these faults exclude each other.
 var (
-	withoutUpgrade = map[string]bool{"upgrade": true, nemesis.Reshard: true, nemesis.Attrition: true}
-	withoutMembers = map[string]bool{"member": true, "replace": true, nemesis.Reshard: true, nemesis.Attrition: true}
+	withoutUpgrade = map[string]bool{"upgrade": true, nemesis.Reshard: true, nemesis.Attrition: true, nemesis.Gray: true}
+	withoutMembers = map[string]bool{"member": true, "replace": true, nemesis.Reshard: true, nemesis.Attrition: true, nemesis.Gray: true}
 )
 
 func main() { os.Exit(command()) }
@@ -52,6 +52,9 @@ func command() int {
 	flag.StringVar(&t.other, "other", "build/release-before/bin", "the `folder` with the build that upgrade changes to")
 	flag.BoolVar(&t.leases, "leases", false, "run the nodes with reads = lease")
 	flag.BoolVar(&t.noAutopilot, "no-autopilot", false, "run the nodes with autopilot = off")
+	grayFaults := flag.String("fault", "all", "with --nemesis gray: `names` of its faults, with commas: "+words(grayNames(true)))
+	shards := flag.Bool("shards", false, "with --nemesis gray: split the database over three shards")
+	flag.BoolVar(&t.atFollower, "follower", false, "with --nemesis gray: the victim is a follower instead of a leader")
 	flag.Parse()
 	t.length = time.Duration(*seconds) * time.Second
 	if *faults == "all-upgrade" {
@@ -64,7 +67,11 @@ func command() int {
 	if !t.leases && strings.HasPrefix(*faults, "all") {
 		t.faults = slices.DeleteFunc(t.faults, func(name string) bool { return name == "lease-restart" })
 	}
-	t.history.Sharded = slices.Contains(t.faults, nemesis.Reshard) || t.isAttrition()
+	t.history.Sharded = slices.Contains(t.faults, nemesis.Reshard) || t.isAttrition() || *shards
+	isGray := slices.Contains(t.faults, nemesis.Gray)
+	if isGray && *loads == "all" {
+		*loads = grayWorkloads
+	}
 	omitted := map[string]bool{workload.Large: true}
 	if slices.Contains(t.faults, "upgrade") {
 		omitted = workload.OfCollections
@@ -81,6 +88,9 @@ func command() int {
 	}
 	if t.history.Sharded && slices.Contains(t.faults, "upgrade") {
 		err = errors.New("older releases have no shards: omit the reshard or the upgrade nemesis")
+	}
+	if !isGray && (*shards || t.atFollower || *grayFaults != "all") {
+		err = errors.New("--fault, --shards and --follower need --nemesis gray")
 	}
 	if t.noAutopilot && slices.Contains(t.faults, "upgrade") {
 		err = errors.New("older releases have no autopilot: omit --no-autopilot or the upgrade nemesis")
@@ -105,11 +115,25 @@ func command() int {
 			nemesis.Replicas+1)
 		return exitUsage
 	}
+	if isGray {
+		names := choose(*grayFaults, grayNames(*shards), nil)
+		if err := t.chooseGray(names); err != nil {
+			fmt.Fprintln(os.Stderr, "jepsen:", err)
+			return exitUsage
+		}
+		if len(names) > 1 {
+			return runEachGray(names, t.seed)
+		}
+	}
 	if len(t.hosts) > 0 {
 		t.private = false
 	} else if t.private, err = cluster.EnterPrivate("--seed", fmt.Sprint(t.seed)); err != nil {
 		fmt.Fprintln(os.Stderr, "jepsen:", err)
 		return exitInvalid
+	}
+	if isGray && t.gray.NeedsLinks && !t.private {
+		fmt.Println("SKIPPED faults that cannot be made here:", t.gray.Name)
+		return exitGood
 	}
 	for _, path := range []*string{&t.programs, &t.other, &t.directory} {
 		if *path, err = filepath.Abs(*path); err != nil {
@@ -178,7 +202,7 @@ func (t *trial) tell() int {
 	if len(t.impossible) > 0 {
 		fmt.Println("SKIPPED faults that cannot be made here:", words(t.impossible))
 	}
-	for _, name := range []string{lookupsFact, writeGapFact} {
+	for _, name := range []string{lookupsFact, writeGapFact, slowdownFact} {
 		if fact, exists := t.history.Facts[name]; exists {
 			fmt.Printf("%s: %s\n", name, fact)
 		}

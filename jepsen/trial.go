@@ -36,6 +36,8 @@ type trial struct {
 	ssh         []string // the command that reaches them
 	directory   string
 	noAutopilot bool
+	gray        *nemesis.GrayFault // nil with any other nemesis
+	atFollower  bool
 
 	recorder   *history.Recorder
 	cluster    *cluster.Cluster
@@ -63,6 +65,7 @@ const attritionPauseMax = 400 * time.Millisecond
 const (
 	lookupsFact  = "unknown writes by the log"
 	writeGapFact = "longest write gap"
+	slowdownFact = "largest slowdown"
 )
 
 func (t *trial) isAttrition() bool { return slices.Contains(t.faults, nemesis.Attrition) }
@@ -95,7 +98,7 @@ func (t *trial) run(ctx context.Context) error {
 	t.cluster, err = cluster.New(cluster.Config{
 		Count: t.nodes, Programs: t.programs, Directory: t.directory, Private: t.private, Preload: "tests/cluster",
 		Hosts: t.hosts, SSH: t.ssh, Disks: slices.Contains(t.faults, "power-cut"), Retention: retention,
-		Leases: t.leases, Options: t.options(),
+		Leases: t.leases, Options: t.options(), HTTP: t.gray != nil, Threads: t.gray != nil && !t.history.Sharded,
 	})
 	if err != nil {
 		return err
@@ -117,7 +120,8 @@ func (t *trial) run(ctx context.Context) error {
 		go t.cluster.Count(watching, "cross_shard_prepares", &t.prepares)
 	}
 	var log *cluster.LogReader
-	if !t.history.Sharded { // Shards have no common log.
+	// Shards have no common log. In a gray run, reading it would add to the latencies.
+	if !t.history.Sharded && t.gray == nil {
 		log = t.cluster.ReadLog(watching, t.recorder)
 	}
 
@@ -167,6 +171,9 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 		pause = attritionPauseMax
 	}
 	each := max(clientsMin, clientsAll/len(loads))
+	if t.gray != nil {
+		pause, each = grayPauseMax, clientsMin
+	}
 	for at, load := range loads {
 		for number := 0; number < each; number++ {
 			clients.Add(1)
@@ -192,7 +199,13 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 	}
 	attacking, stop := context.WithTimeout(ctx, t.length)
 	defer stop()
-	if err := t.nemesis.Run(attacking); err != nil {
+	var err error
+	if t.gray != nil {
+		err = t.attackGray(ctx, &clients)
+	} else {
+		err = t.nemesis.Run(attacking)
+	}
+	if err != nil {
 		t.troubles = append(t.troubles, err.Error())
 	}
 	cancel()
@@ -285,7 +298,10 @@ func (t *trial) judge() {
 	}
 	verdict := check.History(&t.history, searchLimit)
 	t.counts = verdict.Counts
-	if !t.history.Sharded {
+	if verdict.Slowdown != nil {
+		t.history.Facts[slowdownFact] = verdict.Slowdown.String()
+	}
+	if !t.history.Sharded && t.gray == nil {
 		t.history.Facts[lookupsFact] = fmt.Sprintf("%d happened, %d did not, %d open", verdict.Lookups.Happened,
 			verdict.Lookups.NotHappened, verdict.Lookups.Open)
 	}

@@ -30,6 +30,8 @@ type Verdict struct {
 	Lookups Lookups `json:"lookups"`
 	// WriteGap is the longest time for which a probe got no write acknowledged.
 	WriteGap time.Duration `json:"write_gap,omitempty"`
+	// Slowdown is the largest one of a gray run.
+	Slowdown *Slowdown `json:"slowdown,omitempty"`
 }
 
 // Good tells whether the run is a proof that nothing went wrong.
@@ -81,6 +83,10 @@ func History(h *history.History, limit time.Duration) Verdict {
 		sort.SliceStable(mine, func(a, b int) bool { return h.Ops[mine[a]].Begin < h.Ops[mine[b]].Begin })
 		j.verdict.Judged[checker.name] = len(mine)
 		checker.check(j, mine)
+	}
+	if h.Gray != nil { // Unlike the other checkers, it must also run if its operations are missing.
+		j.verdict.Judged["gray"] = len(places["gray"])
+		checkGray(j, h, places["gray"])
 	}
 	if len(places) == 0 {
 		j.doubt("the history has no operation that could be judged")

@@ -225,6 +225,19 @@ const (
 	ProbeWrite = "probe write" // Input nil, Result nil
 )
 
+// Samplers of a gray run: each stays with one node, and also records its failures to connect. Input is nil.
+const (
+	GraySample = "gray sample" // Result nil; Op.Key names the request, and is the same through all nodes
+	GrayReady  = "gray ready"  // Result nil; OK if /readyz returned 200
+	GrayDoctor = "gray doctor" // Result []Finding
+)
+
+// Finding is a problem that KV.DOCTOR reports.
+type Finding struct {
+	Code   string `json:"code"`
+	Member string `json:"member"`
+}
+
 // Expiry: keys that are set for some time. Op.Key names the key.
 const (
 	ExpirySet    = "expiry set"    // Input Expiring, Result nil

@@ -22,6 +22,8 @@ type Config struct {
 	Directory string   // for logs and data
 	Retention string   // the value of --retention
 	Leases    bool     // nodes use --reads lease
+	HTTP      bool     // nodes serve /readyz
+	Threads   bool     // all nodes have I/O threads, instead of only node2
 	Options   []string // more options for all nodes
 	Private   bool     // what EnterPrivate returned
 	Disks     bool     // each node gets a file system of its own, if it can be mounted

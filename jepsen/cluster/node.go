@@ -18,12 +18,13 @@ import (
 const (
 	clientPort = 6379
 	peerPort   = 7379
+	httpPort   = 8379
 	stopLimit  = 20 * time.Second
 )
 
 // Small files, so that sealing, compaction and receiving a base happen in every run.
 var ordinary = []string{
-	"--segment-size", "256kb", "--max-value", "64kb", "--http", "off", "--check-interval", "5000",
+	"--segment-size", "256kb", "--max-value", "64kb", "--check-interval", "5000",
 }
 
 // The nodes listen beyond loopback, without TLS and users. It is a variable, since the release before refuses the option.
@@ -87,7 +88,7 @@ func (n *Node) StartWith(options ...string) error {
 	}
 	arguments := append([]string{
 		program, "--name", n.Name, "--data", n.dataPath(),
-		"--client", n.ClientAddress(), "--peer", n.PeerAddress(),
+		"--client", n.ClientAddress(), "--peer", n.PeerAddress(), "--http", n.httpAddress(),
 		"--retention", n.cluster.config.Retention,
 	}, ordinary...)
 	arguments = append(arguments, n.cluster.config.Options...)
@@ -95,7 +96,7 @@ func (n *Node) StartWith(options ...string) error {
 		arguments = append(arguments, "--reads", "lease")
 	}
 	// One node serves its clients by workers. Programs of the release before do not know the option.
-	if n.Name == "node2" && n.Programs == n.cluster.config.Programs {
+	if (n.Name == "node2" || n.cluster.config.Threads) && n.Programs == n.cluster.config.Programs {
 		arguments = append(arguments, "--io-threads", "3")
 	} else if n.Programs == n.cluster.config.Programs {
 		arguments = append(arguments, "--handoff-after", "2") // The workloads' runs on one shard are short.
@@ -111,7 +112,7 @@ func (n *Node) StartWith(options ...string) error {
 	}
 	command.Env = append(command.Env, insecure)
 	// The network is entered by the process that becomes kvnode, so it can be signalled by this id.
-	if err := startProcess(command); err != nil {
+	if err := StartProcess(command); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	ended := make(chan struct{})
@@ -165,6 +166,15 @@ func (n *Node) Kill() bool {
 	}
 	<-n.ended
 	return true
+}
+
+// EndBy sends its process a fatal signal, and waits until it has ended.
+func (n *Node) EndBy(which syscall.Signal) error {
+	if err := n.signal(which); err != nil {
+		return err
+	}
+	_, err := n.WaitEnd(stopLimit)
+	return err
 }
 
 // Pause stops its process where it is, until Resume.

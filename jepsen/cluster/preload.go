@@ -21,6 +21,7 @@ const (
 	DiskWrite   DiskCall = 1
 	DiskSync    DiskCall = 2
 	DiskSyncNew DiskCall = 16
+	DiskRead    DiskCall = 32
 	DiskTake    DiskCall = 64
 )
 
@@ -115,6 +116,14 @@ func (n *Node) DiskIsSlow(delay time.Duration) error {
 
 // DiskIsFrozen lets no write and no sync return.
 func (n *Node) DiskIsFrozen() error { return n.orderDisk(DiskWrite|DiskSync|DiskSyncNew, diskHangs, 0) }
+
+// DiskReadsAreSlow makes every read miss the page cache and take so much longer.
+func (n *Node) DiskReadsAreSlow(delay time.Duration) error {
+	return n.orderDisk(DiskRead, diskDelays, int32(delay.Milliseconds()))
+}
+
+// DiskReadsHang lets no read return, while writes and syncs work.
+func (n *Node) DiskReadsHang() error { return n.orderDisk(DiskRead, diskHangs, 0) }
 
 // DiskIsGood ends all that. What is to happen stays written: a call that is just being delayed looks at it once more.
 func (n *Node) DiskIsGood() error {

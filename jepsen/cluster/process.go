@@ -18,8 +18,8 @@ func init() {
 	}()
 }
 
-// startProcess starts a process that doesn't outlive this program.
-func startProcess(command *exec.Cmd) error {
+// StartProcess starts a process that doesn't outlive this program.
+func StartProcess(command *exec.Cmd) error {
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	result := make(chan error)
 	starts <- func() { result <- command.Start() }

@@ -64,6 +64,20 @@ func (n *Node) AskShard(limit time.Duration, shard int, args ...any) (any, error
 	return conn.Call(args...)
 }
 
+// Terms asks the listed leader of each shard for its current term. It returns nil if one does not reply.
+func (c *Cluster) Terms(shards []Shard) []int64 {
+	var terms []int64
+	for _, shard := range shards {
+		reply, err := c.Node(shard.Leader).AskShard(3*time.Second, shard.ID, "KV.STATUS")
+		status, readErr := readStatus(reply)
+		if err != nil || readErr != nil {
+			return nil
+		}
+		terms = append(terms, status.Term)
+	}
+	return terms
+}
+
 // Shards returns the newest list that any node reports. It has no shards if no node replies.
 func (c *Cluster) Shards() ShardList {
 	var newest ShardList

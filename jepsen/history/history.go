@@ -51,6 +51,25 @@ type Put struct {
 	Value string `json:"value"`
 }
 
+// Gray is the fault of a gray run.
+type Gray struct {
+	Victims     []string     `json:"victims"`  // the nodes that may become unready
+	Baseline    int64        `json:"baseline"` // from here to Begin, latencies are the usual ones
+	Begin       int64        `json:"begin"`
+	End         int64        `json:"end"`
+	TermsBefore []int64      `json:"terms_before"` // of each shard; nil: unknown
+	TermsAfter  []int64      `json:"terms_after"`
+	Expects     Expectations `json:"expects"`
+}
+
+// Expectations say what a cluster must do during a gray fault.
+type Expectations struct {
+	Recovery bool     `json:"recovery"` // clients of ready nodes recover within the limit
+	Ready    bool     `json:"ready"`    // nodes other than the victims are ready even before that limit
+	Leaders  bool     `json:"leaders"`  // no shard has an election
+	Findings []string `json:"findings"` // doctor reports one of these codes about a victim
+}
+
 // History is a whole run.
 type History struct {
 	Workload string            `json:"workload"`
@@ -59,9 +78,10 @@ type History struct {
 	Nodes    []string          `json:"nodes"`
 	Sharded  bool              `json:"sharded,omitempty"` // keys moved between shards
 	Facts    map[string]string `json:"facts,omitempty"`   // versions, options, durations
-	Ops      []Op              `json:"ops"`               // by Begin
-	Events   []Event           `json:"events"`            // by Time
-	Log      []Commit          `json:"log"`               // without a gap, beyond the last operation; nil: it could not be read
+	Gray     *Gray             `json:"gray,omitempty"`
+	Ops      []Op              `json:"ops"`    // by Begin
+	Events   []Event           `json:"events"` // by Time
+	Log      []Commit          `json:"log"`    // without a gap, beyond the last operation; nil: it could not be read
 }
 
 // Anomaly is what no correct cluster could have answered.

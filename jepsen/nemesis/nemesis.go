@@ -95,7 +95,7 @@ func Names() []string {
 	for _, fault := range allFaults() {
 		names = append(names, fault.name)
 	}
-	return append(names, Reshard, Attrition)
+	return append(names, Reshard, Attrition, Gray)
 }
 
 // New makes a nemesis of the named faults. It also returns those that are impossible here. Other is the folder of the
