@@ -125,6 +125,8 @@ enum wire_type {
     WIRE_ENCRYPTED = 115,
     /* The requests that have crashed a node, from WIRE_LEVEL_FINALIZE on. */
     WIRE_POISON = 120,
+    /* Echoes and health reports, from WIRE_LEVEL_FINALIZE on, see node/monitoring/health.h. */
+    WIRE_HEALTH = 125,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

@@ -56,6 +56,8 @@ struct disk_op {
     enum disk_lane lane;
     disk_file file;
     bool sync;
+    /* For a DISK_READ of @name with a @size of 0: reads the file's first block from the medium, and discards it. */
+    bool is_probe;
     const char *name;
     uint64_t offset;
     uint64_t size;

@@ -365,6 +365,7 @@ static void wrapper_submit(void *context, struct disk_op *op)
 
     request->handle = request->op.file = request->target.file.handle;
     request->op.prepare = op->kind == DISK_READ ? prepare_read : prepare_change;
+    if (op->is_probe) request->op.prepare = NULL; /* There is nothing to decrypt. */
     request->op.done = request_done;
     request->op.owner = request;
     list_init(&request->link);

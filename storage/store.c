@@ -98,6 +98,7 @@ void store_close(struct store *store)
     encrypted_disk_rewrite_stop(store->config.disk);
     store_seal_settle(store);
     store_reads_settle(store);
+    store_probe_settle(store);
     store_pasts_close(store);
     store_compact_abandon(store);
     store_scrub_close(store);

@@ -86,6 +86,15 @@ struct store_pins {
     uint64_t last_id;
 };
 
+/* See store_probe.h. */
+struct store_probe {
+    struct disk_op op;
+    bool is_pending, has_error;
+    uint64_t first_ms; /* When it began, or the reads before it last made progress. */
+    uint64_t depth;    /* The reads that were running when it began. */
+    uint64_t read_us;
+};
+
 struct store {
     struct store_config config;
     struct spaces spaces;
@@ -139,6 +148,7 @@ struct store {
     uint64_t tail_hits;
     uint64_t tail_misses;
     struct store_changes changes;
+    struct store_probe probe;
 };
 
 /* Updates store.memory. */
@@ -181,6 +191,8 @@ void store_growth_drop(struct store *store, uint32_t number);
 bool store_is_read(const struct store *store, uint32_t number);
 /* Waits for all values that are being read. */
 void store_reads_settle(struct store *store);
+/* store_probe.c: waits for the pending probe. */
+void store_probe_settle(struct store *store);
 
 /* ---- store_past.c -------------------------------------------------------------------------------- */
 

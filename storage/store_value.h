@@ -35,7 +35,8 @@ struct store_read {
     bool is_packed;
     bool is_done;
     bool is_verified;
-    struct buf bytes; /* The whole effect. */
+    uint64_t oldest_ms; /* Since when store_probe_poll() has found no older read; 0: not yet. */
+    struct buf bytes;   /* The whole effect. */
 };
 /* Begins to read the value of @entry, which is not inline. The read may be done at once. */
 void store_read_begin(struct store *store, const struct keydir_entry *entry,

@@ -146,6 +146,7 @@ struct config {
     uint64_t latency_threshold_ms;
     uint64_t stall_threshold_ms; /* 0: none */
     bool metrics_old_names;
+    bool avoid_sick_nodes;
     enum config_log_level log_level;
     uint64_t scrub_rate;
     uint64_t check_interval_ms;

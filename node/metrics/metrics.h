@@ -7,6 +7,7 @@
 #define KV_METRICS_METRICS_H
 
 #include "node/monitoring/backup_status.h"
+#include "node/monitoring/health.h"
 #include "raft/replica.h"
 #include "storage/base/limits.h"
 #include "storage/latency.h"
@@ -136,6 +137,7 @@ struct metrics_node {
     uint64_t backup_age_ms;
     struct backup_status backups[BACKUP_KINDS];
     struct replica_stats raft;
+    struct health_stats probes;
     struct latency log_writes;
     uint32_t refused_by, voters, members, members_in_reach, level, rebuilding_count;
     uint32_t active_version, supported_version, can_roll_back;

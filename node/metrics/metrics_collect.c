@@ -161,6 +161,7 @@ static void collect_node(struct metrics *metrics)
     uint32_t needed = 0;
     char reason[READINESS_REASON_SIZE];
     node->is_serving = readiness_is_ready(core, reason);
+    node->probes = health_stats(core);
     node->rebuilding_count = readiness_count(core, PEER_SEARCH_REBUILDING);
     node->is_repairing = repair_records_active(shard);
     if (shard->store == NULL || shard->replica == NULL) return;

@@ -116,6 +116,7 @@ static const struct metric server[] = {
     {GAUGE(.metric = "ready", .needs_no_store = true, NODE(is_serving),
            .help = "1 while `/readyz` returns 200.",
            .act = "If 0 for more than 10 seconds, check `/readyz` for the reason")},
+#include "node/metrics/metrics_health.def"
     {GAUGE(.info = "search_rebuilding", .metric = "search_rebuilding", NODE(rebuilding_count),
            .help = "Replicas on this node that are rebuilding their search indexes after a start, "
                    "and make progress.")},

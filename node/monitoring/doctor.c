@@ -480,6 +480,7 @@ void doctor_tick(struct core *core)
     for (uint32_t i = 0; i < doctor->problem_count; i++) doctor->problems[i].missed_count++;
     doctor_check_self(core);
     doctor_check_crashes(core);
+    if (has_state) doctor_check_health(core);
     doctor_check_connections(core);
     doctor_check_flood(core);
     if (has_state) doctor_check_scripts(core);

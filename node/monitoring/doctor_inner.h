@@ -152,6 +152,7 @@ bool doctor_speaks_for_shard(const struct core *core);
 
 void doctor_check_self(struct core *core);
 void doctor_check_crashes(struct core *core);
+void doctor_check_health(struct core *core);
 void doctor_check_connections(struct core *core);
 void doctor_check_flood(struct core *core);
 void doctor_check_scripts(struct core *core);

@@ -29,6 +29,10 @@ static const struct consequence {
     {"no_majority", "frequent_elections", true}, {"no_leader", "frequent_elections", true},
     {"shard_zones", "zone_quorum", false},       {"member_held", "member_unreachable", false},
     {"member_held", "member_down", false},       {"member_held", "member_cut_off", false},
+    {"link_down", "shard_unreachable", true},    {"refused", "shard_unreachable", false},
+    {"no_leader", "shard_unreachable", true},    {"disk_hangs", "shard_unreachable", false},
+    {"disk_hangs", "disk_reads_hang", false},    {"disk_hangs", "thread_stuck", false},
+    {"disk_slow", "disk_reads_slow", false},
 };
 
 const char *finding_severity_name(enum finding_severity severity)

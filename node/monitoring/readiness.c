@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/engine/shard.h"
+#include "node/monitoring/health.h"
 #include "node/monitoring/vitals_inner.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
@@ -117,9 +118,16 @@ bool readiness_awaits_index(const struct core *core, char reason[READINESS_REASO
     return awaits(core, PEER_SEARCH_REBUILDING, "rebuilding the search indexes", reason);
 }
 
+bool readiness_is_sick(const struct core *core, char reason[READINESS_REASON_SIZE])
+{
+    const char *text = health_unready_reason(core);
+    if (text != NULL) (void)snprintf(reason, READINESS_REASON_SIZE, "%s", text);
+    return text != NULL;
+}
+
 bool readiness_is_ready(const struct core *core, char reason[READINESS_REASON_SIZE])
 {
     return leader_serves(core, reason) && shard_view_is_ready(core, reason) &&
            !awaits(core, PEER_SEARCH_CATCHING_UP, "the replica is catching up", reason) &&
-           !readiness_awaits_index(core, reason);
+           !readiness_awaits_index(core, reason) && !readiness_is_sick(core, reason);
 }

@@ -1,7 +1,7 @@
 /* readiness.h - decides whether a node is ready, for /readyz and the metric of that name.
  *
- * A node is ready while it reaches a leader of shard 0, except for two phases after a start. They make a rolling
- * restart that waits for readiness safe:
+ * A node is ready while it reaches a leader of shard 0 and is not sick (health.h), except for two phases after a start.
+ * They make a rolling restart that waits for readiness safe:
  *
  * - Its replicas of the other shards must join their quorums (shard_view_is_ready()).
  * - Its replicas must catch up and rebuild their search indexes (node/search/indexer.h). That applies only while it
@@ -19,6 +19,8 @@
 bool readiness_is_ready(const struct core *core, char reason[READINESS_REASON_SIZE]);
 /* Returns true, and writes the cause to @reason, if the node waits for the rebuild of a search index. */
 bool readiness_awaits_index(const struct core *core, char reason[READINESS_REASON_SIZE]);
+/* Likewise if the node is sick, and others can take its clients. */
+bool readiness_is_sick(const struct core *core, char reason[READINESS_REASON_SIZE]);
 
 /* Returns what this core's replica reports about itself. */
 enum peer_search readiness_search(const struct core *core);

@@ -62,7 +62,8 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
                                                : "max-index-memory reached";
         if (store_nospace(core->shard->store)) text = "nospace";
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", text);
-        if (strcmp(text, "ok") == 0 && !readiness_awaits_index(core, health))
+        if (strcmp(text, "ok") == 0 && !readiness_awaits_index(core, health) &&
+            !readiness_is_sick(core, health))
             shard_view_health(core, health);
     }
 }

@@ -189,6 +189,7 @@ static void ask(struct core *core)
     const uint64_t first = ASK_WANTS_TIME | core->identity->incarnation << 32;
     reads->number = reads->number < first ? first + 1 : reads->number + 1;
     put_u64(body, reads->number);
+    if (reads->first_number == 0) reads->first_number = reads->number;
     struct peer *peer = peers_find(core->peers, leader->identity.node_id);
     if (!peer_send(core->peers, peer, WIRE_READ_ASK, slice_of(body, sizeof body))) return;
     reads->node = leader->identity.node_id;
@@ -223,7 +224,9 @@ static enum err take_tell(struct core *core, const struct wire_frame *frame)
     }
     if (at[16] == 1 && get_u64(at + 8) == 0) return ERR_CORRUPT;
     if (!reads->is_in_flight || reads->node != frame->from) return OK;
-    if (get_u64(at) != reads->number || reads->retry_ms != 0) return OK;
+    /* Each question of a round was sent after its reads arrived. On a slow link, every answer may cross a retry. */
+    if (get_u64(at) < reads->first_number || get_u64(at) > reads->number) return OK;
+    if (reads->retry_ms != 0) return OK;
     if (at[16] == 1) {
         settle(core, get_u64(at + 8), has_time ? get_u64(at + TELL_SIZE) : reads->asked_log_ms);
     } else {
@@ -263,6 +266,7 @@ static NOINLINE void advance(struct core *core)
     if (reads->is_in_flight || reads->wanted == reads->launched) return;
     reads->launched = reads->wanted;
     reads->began_ms = reads->wanted_ms;
+    reads->first_number = 0;
     reads->is_in_flight = true;
     ask(core);
 }

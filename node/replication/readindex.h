@@ -58,10 +58,11 @@ struct readindex {
     uint64_t wanted_ms; /* Since when the first ticket of the next round waits, */
     uint64_t began_ms;  /* and that of the round under way. */
     bool is_in_flight;
-    uint64_t node;     /* Whom it asked: ourselves, another; 0: nobody yet. */
-    uint64_t number;   /* Of the newest question to another node. */
-    uint64_t asked_ms; /* When it was sent. */
-    uint64_t retry_ms; /* That node does not lead: not before; 0: it has not said so. */
+    uint64_t node;         /* Whom it asked: ourselves, another; 0: nobody yet. */
+    uint64_t number;       /* Of the newest question to another node. */
+    uint64_t asked_ms;     /* When it was sent. */
+    uint64_t first_number; /* Of the first question of the round under way; 0: none yet. */
+    uint64_t retry_ms;     /* That node does not lead: not before; 0: it has not said so. */
     /* The estimated log time at asked_ms. It replaces the time that a leader of release 0.5 omits. */
     uint64_t asked_log_ms;
     struct readindex_ask own;             /* What this node waits for as the leader, */

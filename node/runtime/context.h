@@ -112,6 +112,7 @@ struct core {
     struct history *history;
     struct events *events;
     struct doctor *doctor;
+    struct health *health;
     struct stalls *stalls;
     struct monitors *monitors; /* NULL while no client runs MONITOR. */
     struct catalog *catalog;

@@ -124,7 +124,8 @@ struct net {
     /* Stops the core, and keeps its directory. If it @waits, the core has ended when this returns. */
     void (*shard_stop)(void *context, uint8_t id, bool waits);
     struct ceiling *ceiling; /* The same for all cores. May be NULL if there is only one. */
-    const struct exit_history *exits; /* The same for all cores. May be NULL. */
+    const struct exit_history *exits;     /* The same for all cores. May be NULL. */
+    uint32_t (*stuck_thread_count)(void); /* Of the whole process. May be NULL. */
 };
 
 enum client_mode {

@@ -14,6 +14,7 @@
 #include "node/metrics/status.h"
 #include "node/metrics/workload.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/health.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
@@ -61,6 +62,14 @@ static bool is_repairing(const struct core *core)
     return repair_records_under_way(&core->integrity->records);
 }
 
+/* The disk may be why this node no longer leads, so a command that can go to the next leader does not wait for it. */
+static void cancel_fetch(struct head *head)
+{
+    if (!fetch_waits(head->fetch) || head->query != NULL || head->task.job != NULL) return;
+    fetch_end(head->fetch);
+    head->fetch = NULL;
+}
+
 /* Leadership is gone: every reply that still waits gets its answer now, then what was in flight is forgotten. */
 static COLD void lose_leadership(struct core *core)
 {
@@ -91,6 +100,7 @@ static COLD void lose_leadership(struct core *core)
     for (struct list *at = core->sessions->all.next; at != &core->sessions->all; at = at->next) {
         struct session *session = LIST_ITEM(at, struct session, all);
         session->head.applied_batch = 0;
+        cancel_fetch(&session->head);
         /* Another leader may have had intents before the scan began. */
         if (session->head.task.restart != NULL) session->head.task.restart->scan_revision = 0;
         if (session->exec.batch > retired || session->exec.read > confirmed) {
@@ -99,6 +109,7 @@ static COLD void lose_leadership(struct core *core)
     }
     for (struct list *at = core->proxies->all.next; at != &core->proxies->all; at = at->next) {
         LIST_ITEM(at, struct session, all)->head.applied_batch = 0;
+        cancel_fetch(&LIST_ITEM(at, struct session, all)->head);
     }
     flushes_lose_leadership(core);
     batches_drop(&shard->batches);
@@ -410,6 +421,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     stages_tick(core);
     if ((core->filters & FILTER_POISON) != 0) poison_tick(core);
     ping_tick(core);
+    health_tick(core);
     doctor_tick(core);
     backups_tick(core->backups, core->shard->store, now_ms);
     store_reencrypt(core->shard->store, core->config->compaction_rate, now_ms);
@@ -731,6 +743,7 @@ void core_report_option(struct core *core, const char *name, const char *value)
 void core_note_busy(struct core *core, uint64_t us)
 {
     latency_add(&core->rounds, us);
+    health_note_work(core, us);
     latency_monitor_add(core, SPIKE_TURN, us / 1000);
     if (us >= 1000) stalls_record(core, STALL_WORK, us / 1000);
     if (core->net->busy_ns != NULL)
@@ -741,6 +754,8 @@ void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
 {
     stalls_record(core, is_by_disk ? STALL_DISK : STALL_CPU, ms);
     latency_monitor_add(core, SPIKE_BLOCKED, ms);
+    /* The disk has its own probe, which tells a fault from load. */
+    (is_by_disk ? health_note_work : health_note_cpu_wait)(core, ms * 1000);
 }
 
 struct store *core_store(struct core *core)

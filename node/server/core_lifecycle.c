@@ -7,6 +7,7 @@
 #include "node/metadata/bootstrap/listed.h"
 #include "node/metrics/workload.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/health.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
@@ -49,6 +50,7 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     flushes_init(core->flushes);
     commandstats_open(core->commandstats);
     core->stalls = stalls_create();
+    health_open(core);
     errors_reset(&core->errors);
     stages_init(core->stages, seed);
     list_init(&core->proxies->all);
@@ -280,6 +282,7 @@ void core_destroy(struct core *core)
     commandstats_close(core->commandstats);
     monitors_close(core);
     stalls_destroy(core->stalls);
+    health_close(core);
     vitals_close(core);
     buf_close(&core->errors.noted);
     mem_free(core);

@@ -5,6 +5,7 @@
 #include "node/metrics/status.h"
 #include "node/metrics/workload.h"
 #include "node/monitoring/finding.h"
+#include "node/monitoring/health.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/vitals.h"
 #include "node/replication/bus/bus.h"
@@ -375,7 +376,9 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_FORWARD_REPLY) return forward_receive(core, frame);
     if (frame->type == WIRE_FORWARD_CANCEL) return abandon_receive(core, frame);
     if (frame->type == WIRE_FORWARD_WAIT) return wait_tick_receive(core, frame);
-    if (frame->type >= WIRE_FORWARD) return proxy_receive(core, frame);
+    if (frame->type >= WIRE_FORWARD)
+        return frame->type == WIRE_HEALTH ? health_receive(core, frame)
+                                          : proxy_receive(core, frame);
     return replica_receive(core->shard->replica, frame, core->now_ms);
 }
 

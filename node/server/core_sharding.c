@@ -3,6 +3,7 @@
 #include "node/engine/slots/ownership.h"
 #include "node/engine/touches_history.h"
 #include "node/metrics/shard_reports.h"
+#include "node/monitoring/health.h"
 #include "node/pubsub/pubsub_shards.h"
 #include "node/replication/bus/channel.h"
 #include "node/replication/discovery/slot_share.h"
@@ -46,6 +47,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_TOPOLOGY: slot_share_receive(core, message); break;
     case BUS_HISTORY: touches_import(core->shard, message->body); break;
     case BUS_POISON: poison_receive_local(core, message->body); break;
+    case BUS_HEALTH: health_receive_local(core, message); break;
     case BUS_RECALL: handoff_end_all(core); break;
     case BUS_REPORT: shard_reports_receive(core, message); break;
     }

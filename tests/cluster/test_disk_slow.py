@@ -253,6 +253,7 @@ class Slow(unittest.TestCase):
     def test_f14_a_slow_leader_under_load_keeps_its_office(self):
         cluster = self.cluster
         victim = cluster.leader()
+        victim.call("CONFIG", "SET", "avoid-sick-nodes", "no")  # Any new term is then due to an election.
         term, memory = self.term(), victim.memory()
         self.faults[victim].arm(faultio.SYNC, faultio.DELAY, 1, 300)
         stop, written = threading.Event(), []

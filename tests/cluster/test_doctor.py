@@ -335,6 +335,8 @@ class Table(unittest.TestCase):
                                 + read("tests/cluster/test_encryption.py") + read("tests/cluster/test_encryption_guards.py")))
         caused |= set(re.findall(r'EXPECT_TRUE\(has_finding\(sim, "(\w+)"', read("tests/sim/scenario_reports.c")
                                  + read("tests/sim/scenario_autopilot.c")))
+        caused |= set(re.findall(r'(?:has_finding\(|self\.finds\(cluster, )"(\w+)"', read("tests/sim/scenario_health.c")
+                                 + read("tests/cluster/test_health.py")))
         caused |= set(re.findall(r'expect_finding\("(\w+)", True', read("tests/cluster/test_rollback.py")))
         caused |= codes & set(re.findall(r'"(\w+)" in str\(', read("tests/cluster/test_booted_copy.py")
                                          + read("tests/cluster/test_plan_limits.py") + read("tests/cluster/test_wait_events.py")))

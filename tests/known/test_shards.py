@@ -190,22 +190,6 @@ class FlushOrder(Skewed):
             self.assertIsNone(client.call("GET", "key"))
 
 
-class BrokenLink(Case):
-    def test_a_ready_node_serves_every_shard(self):
-        links = self.enterContext(network.Network())
-        cluster = self.sharded(3, split=[0], network=links, insecure="yes", autopilot="on")
-        first, second, third = cluster.nodes
-        lead(cluster, first, second)
-        key, client = key_of(cluster, 1), self.connect(third)
-        links.cut(second, third)
-
-        def outcome():
-            return ask(client, "GET", key) if third.http("/readyz")[0] == 200 else None
-        happens(lambda: outcome() is None, 20)
-        with expected_failure("CLUSTERDOWN"):
-            self.assertIsNone(outcome())
-
-
 if __name__ == "__main__":
     network.enter()
     if network.is_entered():

@@ -2,9 +2,8 @@
 """Known issues in which a request waits for something that should not concern it."""
 
 import random
-import time
 
-from known import PATIENCE, Case, expected_failure, happens, harness, has_input
+from known import Case, expected_failure, happens, harness, has_input
 
 import faultio
 from importing import run
@@ -64,23 +63,6 @@ class HungReads(Waits):
             return not (has_input(client, 3) and client.read())
         with expected_failure("PING waits"):
             self.assertFalse(happens(is_blocked, 15), "PING waits")
-
-
-class ThrottledLeader(Waits):
-    def test_another_node_takes_over(self):
-        cluster = self.cluster(3, election_timeout=5000)
-        leader, follower = cluster.leader(), cluster.followers()[0]
-        client, term = self.connect(follower), follower.status(PATIENCE)["term"]
-
-        def is_replaced():
-            leader.pause()
-            client.send("INCR", "writes")
-            time.sleep(0.9)
-            leader.resume()
-            client.read()
-            return follower.status(PATIENCE)["term"] != term
-        with expected_failure("it still leads"):
-            self.assertTrue(happens(is_replaced, 20), "it still leads")
 
 
 class BusyListener(Waits):

@@ -56,7 +56,7 @@ static const struct finding *worst(const struct core *core)
 /* The nodes of a trio have the default listener: these are where the others have them listed. */
 static void open_listed(struct trio *trio)
 {
-    trio_open(trio);
+    trio_open_without_baselines(trio);
     for (int at = 0; at < NODES; at++) {
         struct peers *peers = trio->members[at].core->peers;
         trio->members[at].config.peer.port = (uint16_t)(7101 + at);
@@ -300,9 +300,9 @@ TEST(doctor, a_member_behind_a_thin_line_lags_and_its_clock_is_not_blamed)
         (void)snprintf(command + size, sizeof command - (size_t)size, "\r\n");
         (void)ask(&trio, 0, command, 200);
     }
-    EXPECT_FOUND(trio.members[1].core, "member_lags:c");
+    EXPECT_FOUND(trio.members[1].core, "member_lags:c shard_unreachable:c");
     trio.members[0].to[2].rate = 1000000;
-    run(&trio, 7000);
+    run(&trio, 20000); /* The link was slow, too. */
     EXPECT_ALL_FOUND(&trio, "");
     trio_close(&trio);
 }

@@ -299,7 +299,7 @@ TEST(placement, busy_leaders_part_and_none_stays_on_a_slow_node)
     cluster.shards[2].weight = 45;
     EXPECT_EQ(execute(&cluster, balance).steps, 0);
     const uint32_t slow = cluster.shards[2].leader;
-    cluster.nodes[slow].is_slow = cluster.shards[2].is_leader_pinned = true;
+    cluster.nodes[slow].is_unhealthy = cluster.shards[2].is_leader_pinned = true;
     (void)execute(&cluster, balance);
     EXPECT_EQ(cluster.shards[2].leader, slow);
     cluster.shards[2].is_leader_pinned = false;

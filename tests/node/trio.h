@@ -2,6 +2,7 @@
 #ifndef KV_TESTS_NODE_TRIO_H
 #define KV_TESTS_NODE_TRIO_H
 
+#include "node/monitoring/health.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/server/core_inner.h"
@@ -350,6 +351,16 @@ static inline bool trio_second_leads(struct trio *trio)
 {
     for (int i = 0; i < 600 && !shard_ready(trio->members[1].core->shard); i++) trio_run(trio, 20);
     return shard_ready(trio->members[1].core->shard);
+}
+
+/* For tests that advance time in larger steps, which would look like links that have become slow. */
+static inline void trio_open_without_baselines(struct trio *trio)
+{
+    trio_open(trio);
+    for (int at = 0; at < NODES; at++) {
+        health_close(trio->members[at].core);
+        health_open(trio->members[at].core);
+    }
 }
 
 #endif

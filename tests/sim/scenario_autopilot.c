@@ -346,11 +346,14 @@ TEST(autopilot, leaders_leave_a_slow_disk)
         sim_core(sim, id, slow)->disk.latency_max = 80 * SIM_MS;
     }
     uint64_t value = 0;
-    write_for(sim, 20000, &value);
+    write_for(sim, 3000, &value);
     EXPECT_EQ(leader_count(sim, slow), 1);
-    write_for(sim, 20000, &value);
-    EXPECT_EQ(leader_count(sim, slow), 0);
-    EXPECT_TRUE(lists(sim, "disk is slow"));
+    write_for(sim, 12000, &value);
+    /* Balancing does not bring them back. */
+    for (uint32_t i = 0; i < 100; i++) {
+        EXPECT_EQ(leader_count(sim, slow), 0);
+        write_for(sim, 250, &value);
+    }
     scenario_end(sim);
 }
 

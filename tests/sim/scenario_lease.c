@@ -95,7 +95,8 @@ TEST(lease, ends_with_a_transfer_whose_outcome_the_leader_never_learns)
     struct sim *sim = begin(3, 6000);
     sim_run_for(sim, 1000);
     const uint32_t old = sim_leader(sim);
-    scenario_isolate(sim, old, false, true);
+    /* scenario_isolate() might reset the connection that has to carry TimeoutNow. */
+    for (uint32_t i = 0; i < 3; i++) sim->net.is_blocked[i][old] = i != old;
     EXPECT_EQ(replica_transfer(replica_of(sim, old), 0, sim_node_now_ms(&sim->nodes[old])), OK);
     /* The election does not wait for promises to expire. */
     sim_run_for(sim, 300);

@@ -483,6 +483,7 @@ static void do_submit(void *context, struct disk_op *op)
 
 static enum err read_op(struct sim_disk *disk, const struct disk_op *op)
 {
+    if (op->is_probe) return strcmp(op->name, disk->read_error) == 0 ? ERR_IO : OK;
     disk_file file = op->file;
     if (file < 0) {
         const enum err err = do_open(disk, op->name, false, &file);
@@ -512,6 +513,7 @@ static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
     struct disk_op *op = lane->first;
     op->elapsed_us = op->sync_us =
         disk->latency_min; /* Enough to tell a slow disk from the others. */
+    if (op->lane == DISK_LANE_READ) op->elapsed_us += disk->read_delay;
     struct sim_file *made = NULL;
     const bool is_pending = prepare(op);
     if (is_pending && op->kind == DISK_READ) {
@@ -550,7 +552,8 @@ static void do_wait(void *context, struct disk_op *op)
 
 static uint64_t lane_due(const struct sim_disk *disk, uint32_t number)
 {
-    const uint64_t due = disk->lanes[number].due;
+    const uint64_t due = disk->lanes[number].due +
+                         (number == DISK_LANE_READ ? disk->read_delay : 0);
     if (number == DISK_LANE_LOG && disk->log_goes_on) return due;
     return due > disk->stalled_until ? due : disk->stalled_until;
 }

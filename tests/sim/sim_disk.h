@@ -68,7 +68,8 @@ struct sim_disk {
     uint64_t latency_max;   /* not below latency_min */
     uint64_t stalled_until; /* no submitted operation completes before */
     bool log_goes_on;       /* the stall is not one of the log's lane */
-    uint32_t cold_percent;  /* reads of cached bytes that find them not cached; 0 from the start */
+    uint64_t read_delay; /* added to each operation in the lane of reads, also to the pending one */
+    uint32_t cold_percent; /* reads of cached bytes that find them not cached; 0 from the start */
     char read_error[SIM_DISK_NAME_MAX + 1]; /* reads of this file give ERR_IO; empty: none */
     uint64_t read_error_start;              /* but only those that touch bytes from here on, */
     uint64_t read_error_end;                /* and before here; 0: up to the end of the file */

@@ -66,8 +66,7 @@ static bool decode(struct slice bytes, struct bus_message *message)
     return true;
 }
 
-/* The replica of this core's shard on @node, or NULL. Outside shard 0, only voters count. */
-static struct peer *peer_on(struct core *core, uint64_t node)
+struct peer *bus_peer_on(struct core *core, uint64_t node)
 {
     const struct shard_map *map = core->sharding->map;
     const uint8_t shard = core->shard->id;
@@ -102,7 +101,7 @@ static bool route(struct core *core, const struct bus_message *message)
     const struct bus_address self = bus_self(core);
     const bool is_local = message->to.node == self.node;
     if (!is_local && self.shard == 0)
-        return send_to_peer(core, peer_on(core, message->to.node), message);
+        return send_to_peer(core, bus_peer_on(core, message->to.node), message);
     const uint8_t hop = is_local ? message->to.shard : 0;
     buf_u32(&bus->queues[hop], (uint32_t)(HEADER_SIZE + message->body.size));
     encode(message, &bus->queues[hop]);
@@ -139,7 +138,7 @@ void bus_send(struct core *core, struct bus_address to, enum bus_type type, stru
 
 bool bus_has_direct_route(struct core *core, uint64_t node)
 {
-    const struct peer *peer = peer_on(core, node);
+    const struct peer *peer = bus_peer_on(core, node);
     return peer != NULL && peer->is_connected && peer_queued(peer) < CONGESTED_SIZE &&
            !peer_lanes_busy(peer) &&
            core->now_ms < peer->heard_ms + core->config->election_timeout_ms / 2;
@@ -151,7 +150,7 @@ bool bus_send_direct(struct core *core, struct bus_address to, struct slice body
         .type = BUS_TWOPC, .from = bus_self(core), .to = to, .body = body};
     CHECK(to.shard < SHARDS_MAX);
     CHECK(body.size <= BUS_BODY_SIZE_MAX);
-    return send_to_peer(core, peer_on(core, to.node), &message);
+    return send_to_peer(core, bus_peer_on(core, to.node), &message);
 }
 
 bool bus_next(struct reader *messages, struct bus_message *message)

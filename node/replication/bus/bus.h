@@ -34,7 +34,8 @@ enum bus_type {
     BUS_TWOPC,
     BUS_TOPOLOGY,
     BUS_HISTORY,
-    BUS_POISON = 15
+    BUS_POISON = 15,
+    BUS_HEALTH = 16
 };
 
 struct bus_message {
@@ -44,6 +45,8 @@ struct bus_message {
 };
 
 struct bus_address bus_self(const struct core *core);
+/* The replica of this core's shard on @node, or NULL. Outside shard 0, only voters count. */
+struct peer *bus_peer_on(struct core *core, uint64_t node);
 /* Queues a copy of @body, which is sent at the end of the event loop iteration. @to may be this core. */
 void bus_send(struct core *core, struct bus_address to, enum bus_type type, struct slice body);
 

@@ -477,6 +477,7 @@ static enum err trim_file(struct host_disk *disk, disk_file file, uint64_t size)
 
 static enum err read_op(struct host_disk *disk, const struct disk_op *op)
 {
+    if (op->is_probe) return host_read_probe(disk->folder, op->name);
     disk_file file = op->file;
     if (file < 0) {
         const enum err err = disk_open(disk, op->name, false, &file);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "node/server/host/host_tsan.h"
 #include "storage/base/bytes.h"
 
 #define DIRECT_BLOCK 4096u /* the largest alignment that a disk requires */
@@ -76,4 +77,17 @@ enum err host_read_direct(int handle, uint64_t offset, void *data, uint64_t size
     if (fdatasync(handle) != 0 && errno != EINVAL && errno != EROFS) return ERR_IO;
     (void)posix_fadvise(handle, (off_t)offset, (off_t)size, POSIX_FADV_DONTNEED);
     return host_read(handle, offset, data, size);
+}
+
+enum err host_read_probe(int folder, const char *name)
+{
+    _Alignas(DIRECT_BLOCK) uint8_t block[DIRECT_BLOCK];
+    const int flags = O_RDONLY | O_CLOEXEC | O_NOFOLLOW;
+    int handle = host_tsan_fresh(openat(folder, name, flags | O_DIRECT));
+    if (handle < 0 && errno == EINVAL) handle = host_tsan_fresh(openat(folder, name, flags));
+    if (handle < 0) return errno == EIO ? ERR_IO : ERR_AGAIN;
+
+    const bool has_failed = pread(handle, block, sizeof block, 0) < 0 && errno == EIO;
+    (void)close(handle);
+    return has_failed ? ERR_IO : OK;
 }

@@ -9,5 +9,8 @@
 enum err host_read(int handle, uint64_t offset, void *data, uint64_t size);
 /* Switches the open file to direct I/O for this read. No other thread may use @handle meanwhile. */
 enum err host_read_direct(int handle, uint64_t offset, void *data, uint64_t size);
+/* Reads the first block of the file @name in @folder, with direct I/O if the file system has it. ERR_IO: the disk has
+ * failed. ERR_AGAIN: the file cannot be opened for another reason. */
+enum err host_read_probe(int folder, const char *name);
 
 #endif

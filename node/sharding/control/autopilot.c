@@ -421,32 +421,12 @@ static bool pin_shards(struct pass *pass, bool *has_choices)
     return true;
 }
 
-/* The planner never moves the leader of shard 0, which is this node. */
-static bool leave_slow_disk(struct pass *pass)
-{
-    const struct placement *placement = &pass->placement;
-    const uint32_t self = placement->shards[0].leader;
-    if (self == PLACEMENT_NONE || !placement->nodes[self].is_slow || has_chosen_leader(pass, 0) ||
-        pass->core->now_ms < pass->autopilot->backoffs[0].until_ms)
-        return false;
-    for (uint32_t i = 0; i < placement->node_count; i++) {
-        if (!placement->nodes[i].is_up || placement->nodes[i].is_slow ||
-            guard_role(&pass->view.members, pass->map->nodes[i].id) != GUARD_VOTER)
-            continue;
-        return take_step(
-            pass,
-            &(struct placement_step){.kind = PLACEMENT_TRANSFER_LEADER, .from = self, .to = i},
-            "the leader's disk is slow");
-    }
-    return false;
-}
-
 static const char *reason_for(const struct placement *placement, const struct placement_step *step)
 {
     if (step->from == PLACEMENT_NONE) return "it has too few";
     if (step->kind == PLACEMENT_TRANSFER_LEADER)
-        return placement->nodes[step->from].is_slow ? "the leader's disk is slow"
-                                                    : "that spreads the leaders' load";
+        return placement->nodes[step->from].is_unhealthy ? "the leader's node has been unhealthy"
+                                                         : "that spreads the leaders' load";
     return placement_is_nearly_full(placement, step->from)
                ? "its node is nearly full"
                : "that spreads the replicas over zones and nodes";
@@ -463,7 +443,6 @@ static bool balance(struct pass *pass)
             PLACEMENT_STEP &&
         take_step(pass, &step, reason_for(placement, &step)))
         return true;
-    if (leave_slow_disk(pass)) return true;
     control_leader_progress(
         pass->core, "nothing to do%s",
         has_choices

@@ -53,9 +53,10 @@ static bool is_disk_full(const struct core *core, uint64_t node)
 
 static bool is_impaired(const struct core *core, const char *name)
 {
-    static const enum doctor_kind kinds[] = {DOCTOR_DISK_SLOW,   DOCTOR_DISK_HANGS, DOCTOR_DAMAGED,
-                                             DOCTOR_QUARANTINED, DOCTOR_REPAIRING,  DOCTOR_FLAPS,
-                                             DOCTOR_LAGS};
+    static const enum doctor_kind kinds[] = {
+        DOCTOR_DISK_SLOW,    DOCTOR_DISK_HANGS,  DOCTOR_DAMAGED,      DOCTOR_QUARANTINED,
+        DOCTOR_REPAIRING,    DOCTOR_FLAPS,       DOCTOR_LAGS,         DOCTOR_READS_HANG,
+        DOCTOR_THREAD_STUCK, DOCTOR_CPU_STARVED, DOCTOR_NETWORK_SLOW, DOCTOR_CRASH_LOOP};
     for (uint32_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         const struct finding *finding = findings_find(doctor_unfiltered(core),
                                                       doctor_code(kinds[i]), name);

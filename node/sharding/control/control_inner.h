@@ -40,11 +40,9 @@ enum control_message {
 struct control_node {
     uint64_t id; /* 0: the slot is unused. */
     bool is_up;
-    uint32_t link_count;     /* Of the connection on which the node has our report; 0: none. */
-    uint64_t heard_ms;       /* Its last report, or when the slot was assigned. */
-    uint64_t changed_ms;     /* When it last went up or down, or restarted. */
-    bool is_slow;            /* Its fsync latency is persistently high. */
-    uint32_t contrary_count; /* Consecutive samples that contradict is_slow. */
+    uint32_t link_count; /* Of the connection on which the node has our report; 0: none. */
+    uint64_t heard_ms;   /* Its last report, or when the slot was assigned. */
+    uint64_t changed_ms; /* When it last went up or down, or restarted. */
     struct gossip_node report;
 };
 

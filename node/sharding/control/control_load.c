@@ -1,18 +1,13 @@
-/* control_load.c - smooths the CPU time of the shards and the fsync latency of the nodes.
+/* control_load.c - smooths the CPU time of the shards.
  *
  * Every node does this, so that a new controller does not undo what the previous one did. */
 #include "node/monitoring/shard_view.h"
-#include "node/monitoring/vitals.h"
 #include "node/sharding/control/control_inner.h"
 
 #define SAMPLE_MS 1000u
 #define CPU_SAMPLES 16u
 #define BUSY_PERCENT 10u
 #define PERCENT_PER_WEIGHT 2u
-#define SLOW_SYNC_US 50000u
-#define SLOW_FACTOR 4u   /* Against the fastest other node. */
-#define SLOW_SAMPLES 30u /* The p99 covers ten seconds, so a single stall is not enough. */
-#define RECOVERED_SAMPLES 300u
 
 /* The weight follows only large changes, so that noise moves no leader. */
 static void sample_shard(struct core *core, uint32_t shard, struct control_load *load)
@@ -36,24 +31,6 @@ static void sample_shard(struct core *core, uint32_t shard, struct control_load 
 void control_load_sample(struct core *core)
 {
     struct control_root *root = control_of(core)->root;
-    uint64_t syncs_us[SHARD_NODES_MAX];
-    uint64_t fastest_us = VITALS_UNKNOWN;
     root->sample_ms = core->now_ms + SAMPLE_MS;
     for (uint32_t id = 0; id < SHARDS_MAX; id++) sample_shard(core, id, &root->loads[id]);
-    for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) {
-        const struct control_node *node = &root->nodes[i];
-        const struct vitals_report *report = node->is_up ? control_capacity_vitals(core, node->id)
-                                                         : NULL;
-        syncs_us[i] = report != NULL ? report->numbers.sync_p99_us : VITALS_UNKNOWN;
-        if (syncs_us[i] < fastest_us) fastest_us = syncs_us[i];
-    }
-    for (uint32_t i = 0; i < SHARD_NODES_MAX; i++) {
-        struct control_node *node = &root->nodes[i];
-        const bool is_slow = syncs_us[i] != VITALS_UNKNOWN && syncs_us[i] >= SLOW_SYNC_US &&
-                             syncs_us[i] / SLOW_FACTOR >= fastest_us;
-        node->contrary_count = is_slow != node->is_slow ? node->contrary_count + 1 : 0;
-        if (node->contrary_count < (is_slow ? SLOW_SAMPLES : RECOVERED_SAMPLES)) continue;
-        node->is_slow = is_slow;
-        node->contrary_count = 0;
-    }
 }

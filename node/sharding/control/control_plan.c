@@ -1,5 +1,6 @@
 /* control_plan.c - translates between the shard map and the planner (placement.h). */
 #include "node/engine/memory/budget.h"
+#include "node/monitoring/health.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/sharding/control/control_inner.h"
 #include "node/sharding/control/control_slots.h"
@@ -75,12 +76,11 @@ void control_plan_init(struct core *core, const struct shard_map *map, uint32_t 
     placement_init(placement, map->node_count, SHARDS_MAX, database_count);
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct shard_node *node = &map->nodes[i];
-        const struct control_node *status = control_status_node(core, node->id);
         placement->nodes[i] = (struct placement_node){
             .zone = node->zone[0] != 0 ? hash64(node->zone, strlen(node->zone)) : 0,
             .is_up = control_status_is_up(core, node->id),
             .is_draining = node->is_draining,
-            .is_slow = status != NULL && status->is_slow};
+            .is_unhealthy = health_avoids(core, node->id)};
     }
     add_roles(core, map, placement);
     placement->shards[0].leader = control_plan_node(map, bus_self(core).node);

@@ -43,7 +43,7 @@ struct placement_node {
     bool
         is_standby; /* It has no vote in shard 0 now. Unless it is a learner, it gets one while it is up. */
     bool is_successor; /* It has replaced a member. */
-    bool is_slow;      /* Its disk is, so it should lead nothing. */
+    bool is_unhealthy; /* It should lead nothing: see health_avoids(). */
     bool is_disk_full; /* Its replicas acknowledge no writes. */
     bool is_impaired;  /* Doctor has a finding about it, so no quorum should depend on it. */
     struct placement_capacity capacity;

@@ -1,4 +1,4 @@
-/* placement_leaders.c - evens out the load of the shards that each node leads, and keeps leaders off slow nodes.
+/* placement_leaders.c - evens out the load of the shards that each node leads, and keeps leaders off unhealthy nodes.
  *
  * A busy node may share no shard with an idle one, so the planner searches for the shortest chain of transfers
  * between them (an augmenting path). It returns the last transfer, which leaves a shorter chain. Chains consist of
@@ -18,7 +18,7 @@ static uint32_t weight_of(const struct placement_shard *shard)
 
 static bool may_lead(const struct placement *placement, uint32_t node)
 {
-    return placement_is_usable(placement, node) && !placement->nodes[node].is_slow;
+    return placement_is_usable(placement, node) && !placement->nodes[node].is_unhealthy;
 }
 
 static bool is_transferable(const struct placement *placement, const struct placement_shard *shard)
@@ -27,7 +27,7 @@ static bool is_transferable(const struct placement *placement, const struct plac
            placement->nodes[shard->leader].is_up;
 }
 
-/* Finds the best transfer off a slow node, or of a heavy shard. The margin keeps similar loads from causing one. */
+/* Finds the best transfer off an unhealthy node, or of a heavy shard. The margin prevents one for similar loads. */
 static bool find_direct_transfer(const struct placement *placement, const struct visit *nodes,
                                  struct placement_step *step)
 {
@@ -37,11 +37,11 @@ static bool find_direct_transfer(const struct placement *placement, const struct
         if (!is_transferable(placement, shard)) continue;
         const uint32_t from = shard->leader;
         const int64_t weight = weight_of(shard);
-        const bool is_slow = placement->nodes[from].is_slow;
-        for (uint32_t i = 0; (is_slow || weight > 1) && i < shard->replica_count; i++) {
+        const bool is_unhealthy = placement->nodes[from].is_unhealthy;
+        for (uint32_t i = 0; (is_unhealthy || weight > 1) && i < shard->replica_count; i++) {
             const uint32_t to = shard->replicas[i];
             const int64_t gain = (int64_t)nodes[from].load - nodes[to].load - weight - weight / 4;
-            const int64_t score = is_slow ? INT64_MAX - nodes[to].load : gain * weight;
+            const int64_t score = is_unhealthy ? INT64_MAX - nodes[to].load : gain * weight;
             if (!may_lead(placement, to) || score <= best) continue;
             best = score;
             *step = (struct placement_step){

@@ -248,6 +248,7 @@ static void run_workload(struct mixed *mixed)
         mixed_stall_run(mixed);
     }
     if (mixed->features.overloads) mixed_trouble_overload(mixed);
+    if (mixed->features.sickens) mixed_trouble_sicken(mixed);
     if (mixed->features.loses_shard) mixed_trouble_lose_shard(mixed);
     if (mixed->features.has_faults && !mixed->features.loses_shard) {
         sim_fault_start(sim);

@@ -252,7 +252,10 @@ static void sample_reads(const struct sim *sim, struct mixed_monitor *monitor, u
     struct reading reading = {.end_ms = now_ms,
                               .duration_ms = (uint32_t)(now_ms - monitor->sampled_ms)};
     for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
-        if (node->disk.lanes[DISK_LANE_READ].first != NULL) reading.shards |= 1u << node->shard_id;
+        const struct disk_op *op = node->disk.lanes[DISK_LANE_READ].first;
+        /* A probe alone delays no client. */
+        if (op != NULL && (!op->is_probe || op->next != NULL))
+            reading.shards |= 1u << node->shard_id;
     }
     if (reading.shards != 0 && reading.duration_ms != 0)
         buf_append(&monitor->readings, &reading, sizeof reading);

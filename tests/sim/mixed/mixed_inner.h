@@ -46,8 +46,8 @@ struct mixed_features {
     bool has_trackers, has_impatience;
     bool spans_deadlines;   /* See mixed_deadline.c. */
     uint32_t ttl_offset_ms; /* Added to short TTLs. */
-    enum mixed_links links; /* See mixed_trouble.c, also for the next two. */
-    bool overloads, loses_shard;
+    enum mixed_links links; /* See mixed_trouble.c, also for the next three. */
+    bool overloads, sickens, loses_shard;
 };
 
 enum mixed_wrapper { MIXED_ALONE, MIXED_ONCE, MIXED_MULTI, MIXED_DISCARD, MIXED_SCRIPT, MIXED_TXN };
@@ -251,6 +251,7 @@ uint32_t mixed_deadline_pause_ms(const struct mixed_client *client);
 void mixed_trouble_vary_links(struct mixed *mixed);
 /* These two run the clients for several seconds. */
 void mixed_trouble_overload(struct mixed *mixed);
+void mixed_trouble_sicken(struct mixed *mixed);
 void mixed_trouble_lose_shard(struct mixed *mixed);
 /* Adds a pipeline that writes in that shard, unless @client avoids it, and reads in another. */
 void mixed_trouble_add_probe(struct mixed_client *client);

@@ -126,9 +126,10 @@ void mixed_race_choose_features(struct mixed *mixed)
 
     /* By seed, so that each short range of seeds has them. */
     features->overloads = sim->options.seed % 10 == 3;
+    features->sickens = sim->options.seed % 20 == 6;
     features->loses_shard = sim->options.seed % 5 == 2 && sim->node_count > 1;
     if (mixed_one_in(mixed, 2)) features->has_faults = false;
-    if (features->overloads || features->loses_shard) {
+    if (features->overloads || features->sickens || features->loses_shard) {
         features->has_faults = features->loses_shard;
         features->migrates = false;
         mixed->client_count = MIXED_CLIENTS_MAX;

@@ -1,6 +1,6 @@
-/* mixed_trouble.c - slow links, an overload, and the outage of a single shard.
+/* mixed_trouble.c - slow links, an overload, a sick node, and the outage of a single shard.
  *
- * The first two are no faults, and excuse no error. The third shows which requests depend on a shard: most random
+ * The first three excuse no error. The last shows which requests depend on a shard: most random
  * faults hit whole nodes, and thereby all shards. */
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/sim_fault.h"
@@ -15,6 +15,10 @@
 #define WARM_UP_MS 300u
 #define OUTAGE_MS 3000u
 #define OUTAGE_THINK_MS 60u
+#define SICK_READ_MS 60u
+#define SICK_THINK_MS 200u
+#define BASELINE_MS 3000u
+#define AVOIDED_MS 15000u
 
 /* No client sends this request, so its block must fail no other, wherever the faults spread it. */
 static void block_decoy(struct sim *sim)
@@ -73,6 +77,31 @@ void mixed_trouble_overload(struct mixed *mixed)
         sim_run_for(sim, 2 * MIXED_OVERLOAD_TIMEOUT_MS);
     }
     mixed->is_overloaded = false;
+}
+
+static void delay_reads(struct sim *sim, uint32_t number, uint64_t delay)
+{
+    for (uint32_t i = number; i < sim->core_count; i += sim->node_count)
+        sim->nodes[i].disk.read_delay = delay;
+}
+
+/* Leadership moves while commands wait for the disk. */
+void mixed_trouble_sicken(struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    const uint32_t think_ms = mixed->features.think_ms;
+    mixed->features.think_ms = SICK_THINK_MS;
+    sim_run_for(sim, BASELINE_MS);
+    const uint32_t sick = sim_leader(sim);
+
+    if (sick != UINT32_MAX && sim->node_count >= 3) {
+        sim_note(sim, "the reads of node %u become slow", sick);
+        delay_reads(sim, sick, SICK_READ_MS * SIM_MS);
+        sim_run_for(sim, AVOIDED_MS);
+        if (sim_leader(sim) == sick) sim_fail(sim, "node %u leads despite its slow reads", sick);
+        delay_reads(sim, sick, 0);
+    }
+    mixed->features.think_ms = think_ms;
 }
 
 static void add_request(struct mixed_client *client, const char *text, uint64_t keys)

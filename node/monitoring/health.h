@@ -1,0 +1,44 @@
+/* health.h - detects gray failures by measurement, and routes around a sick node (docs/reference/health.md).
+ *
+ * Every replica probes its shard and its disk (health_probe.c), and core 0 times echoes to all nodes (health_echo.c).
+ * In each round, which takes a second, core 0 exchanges a summary with the other nodes (health_report.h) and judges
+ * its own node (health_judge.h). The verdict decides readiness and findings, and makes the node transfer its
+ * leaderships (health_transfer.c). None of this needs a leader or the log. */
+#ifndef KV_MONITORING_HEALTH_H
+#define KV_MONITORING_HEALTH_H
+
+#include "node/monitoring/health_judge.h"
+#include "storage/base/err.h"
+
+struct bus_message;
+struct core;
+struct wire_frame;
+
+/* Of the whole node. */
+struct health_stats {
+    uint64_t level; /* enum health_level */
+    uint64_t read_us, cpu_wait_us;
+    uint64_t failing_count; /* Replicas whose probe fails. */
+    uint64_t transfer_count;
+};
+
+void health_open(struct core *core);
+void health_close(struct core *core);
+void health_tick(struct core *core);
+/* Handles a HEALTH frame. On ERR_CORRUPT the caller closes the link. */
+enum err health_receive(struct core *core, const struct wire_frame *frame);
+void health_receive_local(struct core *core, const struct bus_message *message);
+/* The event loop has worked for @us without a pause, or has waited that long for a CPU. */
+void health_note_work(struct core *core, uint64_t us);
+void health_note_cpu_wait(struct core *core, uint64_t us);
+
+/* In other cores than core 0, the rest describe a healthy node. */
+
+struct health_verdict health_verdict(const struct core *core);
+/* Returns why clients should use another node, or NULL. */
+const char *health_unready_reason(const struct core *core);
+/* True if @node, which may be this one, should get no leadership. */
+bool health_avoids(const struct core *core, uint64_t node);
+struct health_stats health_stats(const struct core *core);
+
+#endif

@@ -1,0 +1,95 @@
+/* health_inner.h - the state that the sources of health.h share.
+ *
+ *   HEALTH   0 u8 enum health_frame   1 a report, or for an echo: u64 the requester's clock, u64 its byte count */
+#ifndef KV_MONITORING_HEALTH_INNER_H
+#define KV_MONITORING_HEALTH_INNER_H
+
+#include "node/metadata/map/shard_map.h"
+#include "node/monitoring/health.h"
+#include "raft/peer.h"
+
+#define HEALTH_ROUND_MS 1000u
+#define HEALTH_IDLE_PROBE_MS 4000u
+
+enum health_frame { HEALTH_ECHO_REQUEST = 1, HEALTH_ECHO_REPLY, HEALTH_REPORT };
+
+/* BUS_HEALTH from a replica to core 0 of its node. */
+struct health_result {
+    struct health_latency reads, writes;
+    uint32_t transfer_count; /* Since the previous result. */
+    bool is_served, is_unreadable;
+    bool is_running; /* More results will follow. */
+};
+
+/* BUS_HEALTH from core 0 to a replica of its node, which should not lead. */
+struct health_order {
+    uint64_t nodes[PEERS_MAX]; /* Those that are healthier. */
+    uint64_t levels[PEERS_MAX];
+    uint32_t count;
+    enum health_cause cause;
+};
+
+struct health_probe {
+    uint64_t ticket; /* Of the pending read index; 0: none. */
+    uint64_t ticket_ms;
+    uint64_t begun_ms;
+    bool is_confirmed; /* The latest read index has arrived in time. */
+    bool is_reading;
+    bool is_suspect; /* The latest result deserves another probe soon. */
+    bool is_unreported;
+    struct health_series reads, writes;
+    uint64_t write_count, write_us; /* The store's totals at written_ms. */
+    uint64_t written_ms;
+};
+
+struct health_peer {
+    uint64_t node;
+    struct health_series round_trips;
+    uint8_t silent_count;                   /* See struct health_link. */
+    uint64_t echo_count, sum_us, lowest_us; /* Of this round. */
+    uint64_t traffic_size;                  /* At the start of this round. */
+    struct health_report report;
+    uint32_t report_ttl; /* Rounds for which the report stays current. */
+};
+
+/* Ages are counted in rounds, so that a pause of core 0 does not make all others look silent. */
+struct health_node {
+    uint64_t round_ms, echo_ms;          /* When the next ones are due. */
+    struct health_peer peers[PEERS_MAX]; /* Indexed like core.peers. */
+    struct health_result results[SHARDS_MAX];
+    uint32_t result_ages[SHARDS_MAX];
+    uint64_t work_us, longest_work_us, longest_wait_us; /* Of this round. */
+    struct health_series work, cpu_waits;
+    struct health_report report;
+    struct health_state state;
+    bool may_withdraw;
+    struct health_stats stats;
+};
+
+struct health {
+    struct health_node *node; /* NULL except in core 0 of a cluster. */
+    struct health_probe probe;
+    uint64_t transfer_ms;    /* No transfer begins before. */
+    uint64_t transfer_term;  /* Of the last attempt. */
+    uint32_t attempt_count;  /* In that term. */
+    uint32_t transfer_count; /* Not yet reported to core 0. */
+};
+
+const char *health_cause_text(enum health_cause cause);
+/* Returns the state for @peer, which is empty if another node had its slot before. */
+struct health_peer *health_peer_of(struct core *core, const struct peer *peer);
+/* Sends a HEALTH frame, unless @peer is unreachable or does not know it. */
+void health_send(struct core *core, struct peer *peer, struct slice body);
+
+/* Returns true if it has filled @result. */
+bool health_probe_tick(struct core *core, struct health_result *result);
+
+void health_echo_tick(struct core *core);
+enum err health_echo_receive(struct core *core, struct peer *peer, struct slice body);
+/* Ends the round, and fills the links of @report. */
+void health_echo_summarize(struct core *core, struct health_report *report);
+
+/* Transfers this replica's leadership, if it has it, to one of the nodes of @order. */
+void health_transfer(struct core *core, const struct health_order *order);
+
+#endif

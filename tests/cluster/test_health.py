@@ -1,0 +1,159 @@
+#!/usr/bin/env python3
+"""Gray failures: the cluster routes around one sick node or link, and doctor names the cause."""
+
+import contextlib
+import random
+import threading
+import time
+import unittest
+
+import faultio
+import harness
+import network
+from harness import Cluster, wait_until
+from sharding import ShardedCluster
+
+# An election must not do what the probes are to do.
+OPTIONS = {"election_timeout": 3000, "memory_limit": "256mb", "segment_size": "4mb"}
+# The simulator checks the limit of 15 s. On a loaded machine, all nodes are slow at times, which delays a verdict.
+PATIENCE = 40
+
+
+def metric(node, name):
+    lines = node.http("/metrics", timeout=10)[1].decode().splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith(f"flashkv_{name} "))
+
+
+def is_ready(node):
+    return node.http("/readyz", timeout=10)[0] == 200
+
+
+@contextlib.contextmanager
+def repeating(*actions):
+    """Repeats each action on its own thread."""
+    done = threading.Event()
+
+    def run(action):
+        while not done.is_set():
+            action()
+    threads = [threading.Thread(target=run, args=[action]) for action in actions]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        for thread in threads:
+            thread.join()
+
+
+class Case(unittest.TestCase):
+    def start(self, **options):
+        cluster = self.enterContext(Cluster(3, start=False, **OPTIONS | options))
+        self.faults = {node: faultio.Faults(node) for node in cluster.nodes}
+        for node, faults in self.faults.items():
+            node.environment = faults.environment
+        self.sick, self.others = cluster.start().leader(), cluster.followers()
+        wait_until("the nodes have baselines", lambda: all(metric(node, "health_disk_read_seconds") for node in cluster.nodes))
+        return cluster
+
+    def finds(self, cluster, code):
+        begun = time.monotonic()
+        wait_until("another node leads", lambda: any(node.status()["role"] == "leader" for node in self.others), PATIENCE)
+        print(f"{time.monotonic() - begun:.1f} s ", end="")
+        wait_until("the sick node is not ready", lambda: not is_ready(self.sick), PATIENCE)
+        wait_until(code, lambda: code in cluster.kvctl("-o", "json", "doctor").stdout, PATIENCE, 0.5)
+        for node in self.others:
+            self.assertTrue(is_ready(node))
+            node.call("INCR", "writes")
+
+
+class Disk(Case):
+    def fill(self):
+        """The first values leave memory, and are too small for the value cache."""
+        values = [random.randbytes(100_000 if key < 20 else 400_000) for key in range(120)]
+        for key, value in enumerate(values):
+            self.sick.call("SET", key, value)
+        return values
+
+    def test_a_read_that_hangs_on_the_leader_gets_its_value(self):
+        cluster = self.start()
+        values = self.fill()
+        cluster.wait_converged()
+        self.faults[self.sick].arm(faultio.READ, faultio.HANG)
+        with self.others[0].client() as reader:
+            reader.send("GET", 0)
+            self.finds(cluster, "disk_reads_hang")
+            self.assertEqual(reader.read(), values[0])
+
+    def test_a_leader_with_slow_reads_is_avoided_until_it_recovers(self):
+        cluster = self.start()
+        self.faults[self.sick].arm(faultio.READ, faultio.DELAY, 1, 300)
+        self.finds(cluster, "disk_reads_slow")
+        self.assertEqual(metric(self.sick, "health_level"), 3)
+        self.faults[self.sick].disarm()
+        wait_until("it is ready again", lambda: is_ready(self.sick), PATIENCE)
+        self.assertEqual(metric(self.sick, "health_transfers_total"), 1)
+
+    def test_a_leader_whose_clients_saturate_its_disk_stays(self):
+        cluster = self.start()
+        self.fill()
+        with repeating(*[lambda key=key: self.sick.call("GET", key, timeout=20) for key in range(12)]):
+            self.faults[self.sick].arm(faultio.READ, faultio.DELAY, 1, 30)
+            time.sleep(12)
+            self.assertGreater(self.faults[self.sick].hits, 100)
+        self.assertIs(cluster.leader(), self.sick, self.sick.log_tail())
+
+
+class Cpu(Case):
+    def test_a_throttled_leader_is_avoided(self):
+        cluster = self.start()
+
+        def throttle():
+            self.sick.pause()
+            time.sleep(0.28)
+            self.sick.resume()
+            time.sleep(0.02)
+        with repeating(throttle):
+            self.finds(cluster, "cpu_starved")
+
+    def test_a_busy_leader_stays(self):
+        cluster = self.start()
+        with repeating(*[lambda: self.sick.call("EVAL", "for _ = 1, 1e7 do end", 0, timeout=30)] * 2):
+            time.sleep(12)
+        self.assertIs(cluster.leader(), self.sick, self.sick.log_tail())
+        self.assertTrue(is_ready(self.sick))
+
+
+class Links(Case):
+    def test_a_leader_that_loses_packets_is_avoided(self):
+        cluster = self.start(network=self.enterContext(network.Network()), insecure="yes")
+        rules = ["table ip loss {", "chain in {", "type filter hook input priority 0",
+                 f"ip saddr {self.sick.host} numgen random mod 100 < 20 drop", "}", "}", ""]
+        for node in self.others:
+            network.run(*node.prefix, "nft", "-f", "-", stdin="\n".join(rules))
+        self.finds(cluster, "network_slow")
+
+    def test_all_nodes_serve_all_shards_despite_a_broken_link(self):
+        links = self.enterContext(network.Network())
+        cluster = self.enterContext(ShardedCluster(3, split=[0], network=links, insecure="yes", autopilot="on", **OPTIONS))
+        first, second, third = cluster.nodes
+
+        def leads(node, shard):
+            return cluster.shards(first)[shard]["leader"] == node.name
+        wait_until("an end of the link leads",
+                   lambda: cluster.kvctl("leader", "transfer", second.name, "--shard", "1") and leads(second, 1))
+        links.cut(second, third)
+        wait_until("the node that all reach leads", lambda: leads(first, 0) and leads(first, 1), PATIENCE)
+        wait_until("all nodes are ready", lambda: all(map(is_ready, cluster.nodes)))
+        for node in cluster.nodes:
+            for key in range(20):
+                node.call("INCR", key)
+        self.assertEqual(third.call("MGET", *range(20)), [b"3"] * 20)
+
+
+if __name__ == "__main__":
+    network.enter()
+    if network.is_entered():
+        network.run("ip", "link", "set", "lo", "up")
+    harness.main()

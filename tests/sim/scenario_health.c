@@ -1,0 +1,293 @@
+/* scenario_health.c - the cluster routes around one sick node or link, and leaves a healthy one alone. */
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/health.h"
+#include "node/monitoring/readiness.h"
+#include "node/runtime/exit_history.h"
+#include "tests/sim/scenario_shard.h"
+
+#define NODES 3u
+#define RECOVERY_MS 15000u
+#define WATCH_MS 30000u
+#define FAST_MS 30u
+#define HUNG (UINT64_C(3600) * SIM_SECOND)
+
+static struct sim *sim;
+static uint32_t shard_count;
+
+static bool is_ready(uint32_t node)
+{
+    char reason[READINESS_REASON_SIZE];
+    return readiness_is_ready(sim->nodes[node].core, reason);
+}
+
+/* Of the last shard, which has the data. */
+static uint32_t leader(void)
+{
+    const struct sim_node *node = sim_shard_leader(sim, shard_count - 1);
+    EXPECT_TRUE(node != NULL);
+    return node->number;
+}
+
+static uint32_t begin(uint32_t shards)
+{
+    shard_count = shards;
+    sim = scenario_shard_begin(NODES, shards, 1);
+    if (shards > 1) scenario_shard_run(sim, "MOVE 0 1");
+    scenario_fill(sim, 7);
+    sim_run_for(sim, 10000);
+    return leader();
+}
+
+static void delay_reads(uint32_t node, uint64_t delay)
+{
+    for (uint32_t id = 0; id < shard_count; id++) sim_core(sim, id, node)->disk.read_delay = delay;
+}
+
+static void delay_link(uint32_t a, uint32_t b, uint32_t ms)
+{
+    for (uint32_t id = 0; id < shard_count; id++)
+        sim->net.link_delay[id][a][b] = sim->net.link_delay[id][b][a] = ms * SIM_MS;
+}
+
+static void delay_node(uint32_t node, uint32_t ms)
+{
+    for (uint32_t i = 1; i < NODES; i++) delay_link(node, (node + i) % NODES, ms);
+}
+
+static bool has_finding(const char *code, uint32_t node)
+{
+    return findings_find(doctor_findings(sim->nodes[(node + 1) % NODES].core), code,
+                         sim->nodes[node].config.name) != NULL;
+}
+
+static void expect_avoided(uint32_t sick, bool stays_ready)
+{
+    for (uint32_t id = 0; id < shard_count; id++)
+        EXPECT_TRUE(sim_shard_leader(sim, id)->number != sick);
+    for (uint32_t i = 0; i < NODES; i++) {
+        EXPECT_EQ(is_ready(i), i != sick || stays_ready);
+        if (is_ready(i)) EXPECT_TEXT(sim_ask(sim, i, FAST_MS, "SET k 1"), "+OK\r\n");
+    }
+}
+
+static void expect_no_reaction(void)
+{
+    for (uint32_t ms = 0; ms < WATCH_MS; ms += 250) {
+        sim_run_for(sim, 250);
+        for (uint32_t i = 0; i < NODES; i++) {
+            EXPECT_TRUE(is_ready(i));
+            EXPECT_EQ(health_stats(sim->nodes[i].core).transfer_count, 0);
+        }
+    }
+}
+
+static void heal_and_end(void)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        delay_reads(i, 0);
+        delay_node(i, 0);
+    }
+    sim_net_heal(sim);
+    sim_run_for(sim, 2 * RECOVERY_MS);
+    for (uint32_t i = 0; i < NODES; i++) {
+        EXPECT_TRUE(is_ready(i));
+        EXPECT_LE(health_verdict(sim->nodes[i].core).level, HEALTH_PROBATION);
+    }
+    scenario_end(sim);
+}
+
+TEST(health, reads_that_hang_on_the_leader_continue_on_the_next_one)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        const uint32_t sick = begin(shards);
+        EXPECT_TEXT(scenario_ask(sim, NOBODY, "RENAME fill0 cold"), "+OK\r\n");
+        scenario_fill(sim, 100);
+        struct sim_session *clients[] = {scenario_connect(sim, sick),
+                                         scenario_connect(sim, (sick + 1) % NODES)};
+        sim_core(sim, shards - 1, sick)->disk.cold_percent = 100;
+        delay_reads(sick, HUNG);
+        for (uint32_t i = 0; i < 2; i++) sim_session_send(clients[i], "GET cold");
+        EXPECT_TEXT(sim_session_receive(clients[0], 1000), "");
+
+        sim_run_for(sim, RECOVERY_MS - 1000);
+        for (uint32_t i = 0; i < 2; i++)
+            EXPECT_TRUE(strncmp(sim_session_receive(clients[i], 1), "$6000", 5) == 0);
+        expect_avoided(sick, false);
+        EXPECT_TRUE(has_finding("disk_reads_hang", sick));
+        heal_and_end();
+    }
+}
+
+TEST(health, slow_reads_cost_the_leadership_and_very_slow_ones_readiness)
+{
+    for (uint32_t ms = 20; ms <= 200; ms *= 10) {
+        const uint32_t sick = begin(2);
+        delay_reads(sick, ms * SIM_MS);
+        sim_run_for(sim, RECOVERY_MS);
+        expect_avoided(sick, ms == 20);
+        EXPECT_TRUE(has_finding("disk_reads_slow", sick));
+        heal_and_end();
+    }
+}
+
+TEST(health, a_node_with_a_slow_network_is_avoided)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        const uint32_t sick = begin(shards);
+        delay_node(sick, shards == 1 ? 5 : 50);
+        sim_run_for(sim, RECOVERY_MS);
+        expect_avoided(sick, false);
+        EXPECT_TRUE(has_finding("network_slow", sick));
+        heal_and_end();
+    }
+}
+
+TEST(health, leaders_leave_both_ends_of_a_slow_link)
+{
+    const uint32_t end = begin(2);
+    delay_link(end, (end + 1) % NODES, 50);
+    sim_run_for(sim, RECOVERY_MS);
+    expect_avoided(end, true);
+    expect_avoided((end + 1) % NODES, true);
+    EXPECT_TRUE(has_finding("link_slow", end));
+    heal_and_end();
+}
+
+TEST(health, leaders_leave_both_ends_of_a_broken_link)
+{
+    for (uint32_t variant = 0; variant < 6; variant++) {
+        const uint32_t end = begin(1 + variant / 3);
+        const uint32_t other = (end + 1) % NODES;
+        if (variant % 3 != 1) sim_net_block(sim, end, other);
+        if (variant % 3 != 2) sim_net_block(sim, other, end);
+        for (uint32_t i = 0; i < 50; i++) scenario_set(sim, other, "missed", i);
+        sim_run_for(sim, RECOVERY_MS);
+        expect_avoided(end, true);
+        expect_avoided(other, true);
+        heal_and_end();
+    }
+}
+
+TEST(health, a_node_that_misses_one_shard_is_not_ready)
+{
+    const uint32_t sick = (begin(2) + 1) % NODES;
+    for (uint32_t i = 0; i < NODES; i++) sim->net.link_delay[1][sick][i] = 20 * SIM_SECOND;
+    sim_run_for(sim, RECOVERY_MS);
+    expect_avoided(sick, false);
+    EXPECT_TRUE(has_finding("shard_unreachable", sick));
+    sim->net.link_delay[1][sick][sick] = 0;
+    heal_and_end();
+}
+
+TEST(health, a_node_with_a_stuck_shard_thread_is_avoided)
+{
+    const uint32_t sick = begin(2);
+    sim_freeze(sim, sim_core(sim, 1, sick)->id, RECOVERY_MS + 2000);
+    sim_run_for(sim, RECOVERY_MS);
+    expect_avoided(sick, false);
+    EXPECT_TRUE(has_finding("thread_stuck", sick));
+    heal_and_end();
+}
+
+static uint32_t one_stuck_thread(void)
+{
+    return 1;
+}
+
+TEST(health, a_node_whose_watchdog_reports_a_stuck_thread_is_avoided)
+{
+    const uint32_t sick = begin(1);
+    sim->nodes[sick].net.stuck_thread_count = one_stuck_thread;
+    sim_run_for(sim, RECOVERY_MS / 3);
+    expect_avoided(sick, false);
+    EXPECT_TRUE(has_finding("thread_stuck", sick));
+    sim->nodes[sick].net.stuck_thread_count = NULL;
+    heal_and_end();
+}
+
+TEST(health, a_node_in_a_crash_loop_must_prove_stable)
+{
+    static struct exit_history exits = {.streak = 2, .count = 2};
+    const uint32_t sick = begin(2);
+    for (uint32_t i = 0; i < exits.count; i++) {
+        exits.list[i].kind = EXIT_KIND_CRASH;
+        exits.list[i].restart_ms = sim_node_wall_ms(&sim->nodes[sick]);
+    }
+    sim_crash(sim, sick, false);
+    EXPECT_TRUE(sim_start(sim, sick));
+    sim->nodes[sick].net.exits = &exits;
+    for (uint32_t ms = 0; ms < 55000; ms += 50) {
+        EXPECT_FALSE(is_ready(sick));
+        sim_run_for(sim, 50);
+    }
+    expect_avoided(sick, false);
+    EXPECT_TRUE(has_finding("crash_loop", sick));
+    heal_and_end();
+}
+
+TEST(health, nothing_moves_if_all_nodes_are_equally_sick)
+{
+    for (uint32_t variant = 0; variant < 3; variant++) {
+        (void)begin(2);
+        for (uint32_t i = 0; i < NODES; i++) {
+            if (variant == 0) delay_node(i, 40);
+            if (variant > 0) delay_reads(i, variant == 1 ? 200 * SIM_MS : HUNG);
+        }
+        expect_no_reaction();
+        for (uint32_t i = 0; i < NODES; i++) {
+            delay_node(i, 0);
+            delay_reads(i, 0);
+        }
+        expect_no_reaction();
+        scenario_end(sim);
+    }
+}
+
+TEST(health, a_shard_without_a_quorum_makes_no_node_unready)
+{
+    (void)begin(2);
+    sim->net.cut_shards = 1u << 1;
+    expect_no_reaction();
+    sim_net_heal(sim);
+    expect_no_reaction();
+    scenario_end(sim);
+}
+
+TEST(health, a_distant_node_with_a_slower_disk_is_healthy)
+{
+    shard_count = 1;
+    sim = scenario_begin(NODES, NODES - 1, 1);
+    delay_node(NODES - 1, 40);
+    delay_reads(NODES - 1, 15 * SIM_MS);
+    EXPECT_TRUE(sim_start(sim, NODES - 1));
+    sim_run_for(sim, 3000);
+    expect_no_reaction();
+    EXPECT_EQ(health_verdict(sim->nodes[NODES - 1].core).level, HEALTH_GOOD);
+    scenario_end(sim);
+}
+
+TEST(health, a_symptom_that_follows_the_leadership_moves_it_only_once)
+{
+    uint64_t transfer_count = 0;
+    (void)begin(1);
+    for (uint32_t ms = 0; ms < 4 * WATCH_MS; ms += 100) {
+        for (uint32_t i = 0; i < NODES; i++) delay_reads(i, i == sim_leader(sim) ? 80 * SIM_MS : 0);
+        sim_run_for(sim, 100);
+    }
+    for (uint32_t i = 0; i < NODES; i++) {
+        EXPECT_TRUE(is_ready(i));
+        transfer_count += health_stats(sim->nodes[i].core).transfer_count;
+    }
+    EXPECT_EQ(transfer_count, 1);
+    scenario_end(sim);
+}
+
+TEST(health, the_option_leaves_only_the_finding)
+{
+    const uint32_t sick = begin(1);
+    sim->nodes[sick].config.avoid_sick_nodes = false;
+    delay_reads(sick, HUNG);
+    expect_no_reaction();
+    EXPECT_TRUE(has_finding("disk_reads_hang", sick));
+    heal_and_end();
+}
