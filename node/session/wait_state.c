@@ -69,18 +69,18 @@ bool wait_state_receive(struct session *session, struct slice report, uint64_t n
 
     if (session->wait.report == NULL) session->wait.report = mem_alloc(sizeof(struct wait_report));
     *session->wait.report = (struct wait_report){
-        .event = event, .received_ms = now_ms, .progress = progress_of(session)};
+        .wait = event, .received_ms = now_ms, .progress = progress_of(session)};
     return true;
 }
 
 bool wait_state_reported(const struct session *session, uint64_t now_ms, struct wait_event *event)
 {
     const struct wait_report *report = session->wait.report;
-    if (report == NULL || report->event.reason <= WAIT_UNKNOWN ||
+    if (report == NULL || report->wait.reason <= WAIT_UNKNOWN ||
         report->progress != progress_of(session) || now_ms - report->received_ms > REPORT_LIFE_MS)
         return false;
 
-    *event = report->event;
+    *event = report->wait;
     event->age_ms += now_ms - report->received_ms;
     return true;
 }

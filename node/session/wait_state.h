@@ -27,7 +27,7 @@ struct wait_event {
 
 /* The last report of the core that has the session's command. */
 struct wait_report {
-    struct wait_event event;
+    struct wait_event wait;
     uint64_t received_ms;
     uint64_t progress; /* It is about the command that was the oldest at this progress. */
 };
