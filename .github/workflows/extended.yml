@@ -23,7 +23,7 @@ jobs:
                cluster.operations, cluster.upgrades, cluster.features, known-issues, power, soak,
                compat.redis, compat.clients, compat.queues,
                compat.agents, deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,
-               jepsen, jepsen-unit, bench-smoke]
+               jepsen, jepsen-unit, gray.plain, gray.shards, bench-smoke]
     uses: ./.github/workflows/tests.yml
     with:
       name: ${{ matrix.part }}

@@ -45,6 +45,8 @@ PARTS = {
     "kubernetes.disasters": "the Helm chart on a real Kubernetes: lost volumes, recovery, restore",
     "jepsen": "consistency of a real cluster under faults",
     "jepsen-unit": "the Jepsen checkers detect planted anomalies and accept correct histories",
+    "gray.plain": "clients recover from one sick node or link, and a uniformly slow cluster stays calm",
+    "gray.shards": "the same with shards",
     "bench-smoke": "the benchmark scripts run; instruction counts and growth rates have not increased",
 }
 
@@ -289,6 +291,11 @@ def jepsen(options: Options) -> Iterator[tuple[str, Step]]:
         yield "jepsen", step(kind, f"jepsen{suffix}", seconds, builds, STEPS, "run_jepsen", f"build/{options.preset}/bin",
                              "--seed", str(seed), *words.split())
     yield "jepsen-unit", step(Kind.BUSY, "jepsen-unit", 600, "", STEPS, "jepsen_unit")
+
+    for number, (name, flags) in enumerate({"plain": [], "shards": ["--shards"]}.items()):
+        seed = (options.seed if options.is_random else 1) + 100 * number
+        yield f"gray.{name}", step(Kind.ALONE, f"gray-{name}", 1800, options.preset, STEPS, "run_jepsen",
+                                   f"build/{options.preset}/bin", "--seed", str(seed), "--nemesis", "gray", *flags)
 
 
 def benchmarks() -> Iterator[tuple[str, Step]]:
