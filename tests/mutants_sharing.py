@@ -37,6 +37,13 @@ MUTANTS = [
         ["scenarios twopc_sharing.read_lock_in_doubt"],
     ),
     (
+        "sharing: a read lock in doubt excludes a long script that only reads",
+        "node/engine/locks/lock_intents.c",
+        "if (request->is_for_read) return true;",
+        "",
+        ["scenarios twopc_sharing.read_lock_in_doubt"],
+    ),
+    (
         "sharing: a plain write ignores read locks",
         "node/engine/slots/ownership_guard.c",
         "lock_request_of(eval, key, writes)",

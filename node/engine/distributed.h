@@ -31,6 +31,8 @@ struct shard;
 
 /* What a command has learned from its earlier attempts. */
 struct head_restart {
+    bool
+        writes_contended; /* An ordinary job has failed to lock one of the next keys for a write. */
     struct buf contended; /* Keys that its next job locks first: u8 stored database, sized key. */
     struct lock_waiter *waiter; /* lock_waiter.h; may be NULL. */
     bool is_distributed;

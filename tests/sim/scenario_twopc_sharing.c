@@ -144,6 +144,9 @@ static void recover(struct sim *sim)
     scenario_end(sim);
 }
 
+/* The start of a script that runs as a job. */
+#define LONG_READ "EVAL \"local p for i = 1, 5000 do p = redis.call('get', 'p') end "
+
 static void expect_readable(struct sim *sim)
 {
     for (uint32_t node = 0; node < 3; node++) {
@@ -151,6 +154,7 @@ static void expect_readable(struct sim *sim)
         EXPECT_TEXT(scenario_call(client, "GET p"), ONE(0));
         EXPECT_TEXT(scenario_call(client, "MGET b p"), TWO(0, 0));
         EXPECT_TEXT(scenario_call(client, "EVAL \"return redis.call('get', 'p')\" 1 p"), ONE(0));
+        EXPECT_TEXT(scenario_call(client, LONG_READ "return p\" 1 p"), ONE(0));
         EXPECT_TEXT(scenario_call(client, READ_AND_WRITE " {b}1 p"), ":1\r\n");
         sim_session_close(client);
     }
@@ -159,7 +163,8 @@ static void expect_readable(struct sim *sim)
 TEST(twopc_sharing, read_lock_in_doubt_excludes_only_writers)
 {
     static const char *const writes[] = {"SET p 1", "MSET b 1 p 1",
-                                         "EVAL \"redis.call('del', 'p')\" 1 p"};
+                                         "EVAL \"redis.call('del', 'p')\" 1 p",
+                                         (LONG_READ "redis.call('del', 'p')\" 1 p")};
     struct sim *sim = begin(65);
     struct sim_session *client = scenario_connect(sim, 0);
     lose_coordinator(sim, "SET c 1\r\nGET p");

@@ -204,8 +204,11 @@ void job_isolation_open(struct job *job)
     const struct head_restart *restart = job->eval.session->head.task.restart;
     job->change_count = job->eval.shard->batches.change_count;
     job->rules_hash = rules_hash_of(job->eval.session);
-    if (restart != NULL && restart->contended.size > 0 && !job_is_distributed(job))
-        declare_contended(job, &restart->contended);
+    if (restart == NULL || restart->contended.size == 0 || job_is_distributed(job)) return;
+
+    lock_queue_set_for_update(job, restart->writes_contended);
+    declare_contended(job, &restart->contended);
+    lock_queue_set_for_update(job, false);
 }
 
 void job_prepare(struct job *job)
@@ -341,6 +344,7 @@ static void check_lock(struct job *job, const struct lock_request *request)
     if ((holders == 0 && older == NULL) || job_is_aborted(job)) return;
     lock_wait_in_job(job, request, holders, older);
     (void)job_add_contended(job, request->database, request->key); /* The list only saves work. */
+    job->eval.session->head.task.restart->writes_contended |= !request->is_for_read;
 }
 
 void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mode mode)
@@ -359,8 +363,14 @@ bool job_lock_key_as(struct job *job, uint32_t database, struct slice key, enum 
     const struct keydir *held = job->held[database];
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
     if (job->reads_snapshot) return job_snapshot_admits_key(job, database, key);
+
+    /* An ordinary job cannot wait for an upgrade, so it excludes other jobs from the start. An intent may stay for
+ * a whole outage, so its read lock counts only when the job asks again to write. */
+    const bool is_for_read = mode == LOCK_SHARED && !job_is_distributed(job);
+    if (is_for_read) mode = LOCK_EXCLUSIVE;
     const struct lock_request request = {.access = mode == LOCK_SHARED ? LOCK_READ_SHARED
                                                                        : LOCK_WRITE,
+                                         .is_for_read = is_for_read,
                                          .job = job,
                                          .database = database,
                                          .key = key};
@@ -383,9 +393,11 @@ bool job_lock_key_as(struct job *job, uint32_t database, struct slice key, enum 
 
 bool job_lock_key(struct job *job, uint32_t database, struct slice key)
 {
-    /* A distributed job changes the keys of clients only through its write set, which upgrades their locks. */
-    const bool is_held = job_is_distributed(job) && job_holds(job, database, key);
-    return job_lock_key_as(job, database, key, is_held ? LOCK_SHARED : job_default_mode(job));
+    /* Such a job changes the keys of clients only through its write set, which upgrades their locks. */
+    const bool only_reads = job_is_distributed(job) || job->write_set != NULL
+                                ? job_holds(job, database, key)
+                                : (job->eval.command->flags & CMD_WRITE) == 0;
+    return job_lock_key_as(job, database, key, only_reads ? LOCK_SHARED : job_default_mode(job));
 }
 
 void job_declare(struct job *job, uint32_t database, struct slice key)

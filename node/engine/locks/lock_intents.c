@@ -14,6 +14,7 @@ static bool has_bit(uint32_t databases, uint32_t database)
 
 static bool only_reads(const struct lock_request *request)
 {
+    if (request->is_for_read) return true;
     return request->access != LOCK_WRITE && request->access != LOCK_EXPIRE &&
            !request->is_for_update;
 }

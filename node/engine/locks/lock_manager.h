@@ -72,6 +72,8 @@ struct lock_request {
     enum lock_scope scope;
     /* A write may follow this read, so the read locks of intents count too. */
     bool is_for_update;
+    /* A LOCK_WRITE that only reads for now, so the read locks of intents do not count. */
+    bool is_for_read;
     /* The job that asks, whose own locks do not count. */
     const struct job *job;
     uint32_t database;

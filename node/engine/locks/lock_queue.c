@@ -202,7 +202,7 @@ void lock_queue_drop_claims(struct shard *shard, struct job_lock **claims)
 enum lock_mode lock_queue_read_mode(const struct job *job, struct slice key)
 {
     if (job->is_shared) return LOCK_SHARED;
-    if (!job_is_distributed(job) || job->is_for_update || reserved_key(key)) return LOCK_EXCLUSIVE;
+    if (job->is_for_update || reserved_key(key)) return LOCK_EXCLUSIVE;
     const bool logs_locks = job->eval.session->kind == SESSION_PARTICIPANT;
     return logs_locks && !intents_may_share(job->eval.shard) ? LOCK_EXCLUSIVE : LOCK_SHARED;
 }

@@ -40,7 +40,7 @@ static inline bool lock_modes_conflict(enum lock_mode held, enum lock_mode wante
     return held != LOCK_NONE && (held != LOCK_SHARED || wanted != LOCK_SHARED);
 }
 
-/* The mode in which any @job reads @key: shared or exclusive. */
+/* The mode that any @job needs to read @key: shared or exclusive. */
 enum lock_mode lock_queue_read_mode(const struct job *job, struct slice key);
 /* While @is_for_update, that mode is exclusive, unless the job cannot write. */
 void lock_queue_set_for_update(struct job *job, bool is_for_update);
