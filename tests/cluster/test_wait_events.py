@@ -50,6 +50,7 @@ class WaitEvents(unittest.TestCase):
         for client in clients:
             client.send("INCR", "c")
             wait_until("CLIENT LIST has the reason", lambda c=client: self.line_of(c).get("wait") == "lock")
+        self.assertEqual(address(holder), self.line_of(clients[0])["blocked-by"])
         self.assertNotIn("wait", self.line_of(admin))
 
         wait_until("doctor reports it", lambda: "long_waits" in str(self.cluster.kvctl("-o", "json", "doctor").stdout), 60)
