@@ -5,6 +5,7 @@
 #include "storage/table.h"
 
 #define READ_SIZE (1u * MIB)
+#define CUT_SIZE 16u /* Of an item of hint_build_stream.cuts. */
 
 struct hint_segment hint_build_segment(uint64_t cluster_id, const struct log_file *file)
 {
@@ -31,16 +32,39 @@ static enum err wrong(struct hint_build *build, enum err err, const char *what)
     return err;
 }
 
+static bool is_void(const struct hint_build_stream *stream, uint64_t index, uint32_t offset)
+{
+    for (uint64_t at = 0; at < stream->cuts.size; at += CUT_SIZE) {
+        const uint8_t *item = stream->cuts.data + at;
+        if (offset < get_u64(item) && index >= get_u64(item + 8)) return true;
+    }
+    return index > stream->build.file.last_index;
+}
+
+static void effect_add(struct hint_build *build, uint64_t revision, uint32_t offset,
+                       const struct effect *effect)
+{
+    const struct hint_build_stream *stream = build->stream;
+    if (stream == NULL) {
+        hint_build_effect(&build->hint, revision, offset, effect);
+    } else if (stream->has_all_cuts && !is_void(stream, revision_index(revision), offset)) {
+        const struct hint_entry entry = hint_entry_of(effect, revision, offset);
+        stream->visit(stream->context, &entry);
+    }
+}
+
 /* Entries from @index on are void. */
 static void cut(struct hint_build *build, uint64_t index)
 {
     if (index >= build->first_index + build->count) return;
     const uint64_t keep = index > build->first_index ? index - build->first_index : 0;
+    build->count = keep;
+    if (build->stream != NULL) return;
+
     struct hint_mark mark;
     memcpy(&mark, build->marks.data + keep * sizeof mark, sizeof mark);
     hint_rollback(&build->hint, &mark);
     build->marks.size = keep * sizeof mark;
-    build->count = keep;
 }
 
 static enum err entry_add(struct hint_build *build, const struct record *record, uint32_t offset)
@@ -50,7 +74,7 @@ static enum err entry_add(struct hint_build *build, const struct record *record,
         return wrong(build, ERR_CORRUPT, "an entry does not follow the one before");
     }
     const struct hint_mark mark = hint_mark(&build->hint);
-    buf_append(&build->marks, &mark, sizeof mark);
+    if (build->stream == NULL) buf_append(&build->marks, &mark, sizeof mark);
     build->count++;
     if (record->type != RECORD_COMMAND) return OK;
 
@@ -61,7 +85,7 @@ static enum err entry_add(struct hint_build *build, const struct record *record,
     while ((err = effect_walk_next(&walk, &effect)) == OK) {
         if (!effect_is_change(effect.kind)) continue;
         const uint32_t at = offset + RECORD_HEADER_SIZE + walk.offset;
-        hint_build_effect(&build->hint, revision_of(record->index, walk.ordinal), at, &effect);
+        effect_add(build, revision_of(record->index, walk.ordinal), at, &effect);
     }
     if (err == ERR_NOT_FOUND) return OK;
     return wrong(build, err, "an entry holds an effect that cannot be read");
@@ -81,7 +105,7 @@ static enum err items_add(struct hint_build *build, const struct record *record,
                          "an item belongs to an entry that the manifest does not name");
         }
         const uint32_t at = offset + RECORD_HEADER_SIZE + item.offset;
-        hint_build_effect(&build->hint, item.revision, at, &item.effect);
+        effect_add(build, item.revision, at, &item.effect);
     }
     return err == ERR_NOT_FOUND ? OK : wrong(build, err, "an item cannot be read");
 }
@@ -94,6 +118,10 @@ static enum err record_add(struct hint_build *build, const struct record *record
     if (build->file.is_table) return items_add(build, record, offset);
     if (record->type != RECORD_CUT) return entry_add(build, record, offset);
     cut(build, record->index);
+    if (build->stream != NULL && !build->stream->has_all_cuts) {
+        buf_u64(&build->stream->cuts, offset);
+        buf_u64(&build->stream->cuts, record->index);
+    }
     return OK;
 }
 
@@ -219,6 +247,47 @@ enum err hint_build_finish(struct hint_build *build)
     const struct hint_segment segment = hint_build_segment(build->cluster_id, file);
     (void)hint_finish(&build->hint, &segment);
     return OK;
+}
+
+/* ---- entries without a hint ----------------------------------------------------------------------- */
+
+static void begin_pass(struct hint_build_stream *stream, const struct hint_source *source)
+{
+    hint_build_open(&stream->build, source);
+    stream->build.stream = stream;
+    stream->offset = 0;
+}
+
+void hint_build_stream_open(struct hint_build_stream *stream, const struct hint_source *source,
+                            void (*visit)(void *context, const struct hint_entry *entry),
+                            void *context)
+{
+    *stream = (struct hint_build_stream){
+        .visit = visit, .context = context, .has_all_cuts = source->file->is_table};
+    begin_pass(stream, source);
+}
+
+enum err hint_build_stream_feed(struct hint_build_stream *stream, struct slice data)
+{
+    struct hint_build *build = &stream->build;
+    stream->offset += data.size;
+    enum err err = hint_build_feed(build, data);
+    if (err == OK) err = stream->offset < build->file.used ? ERR_MORE : hint_build_finish(build);
+    if (err != OK || stream->has_all_cuts) return err;
+
+    const struct log_file file = build->file;
+    const struct hint_source source = {
+        .cluster_id = build->cluster_id, .shard = build->shard, .file = &file};
+    hint_build_close(build);
+    begin_pass(stream, &source);
+    stream->has_all_cuts = true;
+    return ERR_MORE;
+}
+
+void hint_build_stream_close(struct hint_build_stream *stream)
+{
+    hint_build_close(&stream->build);
+    buf_close(&stream->cuts);
 }
 
 /* ---- a file on the disk --------------------------------------------------------------------------- */

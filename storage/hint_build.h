@@ -41,9 +41,10 @@ struct hint_build {
     const char *wrong;    /* What the error is about that feed or finish returned. */
     /* Entries of a segment may be void: cut by a later record of the same file, or by one in a later file. So the
      * hint's state before each entry is kept, to go back to. */
-    uint64_t first_index; /* Of the entry that the first mark belongs to. */
-    uint64_t count;       /* Entries that stand now. */
-    struct buf marks;     /* struct hint_mark before each of them. */
+    uint64_t first_index;             /* Of the entry that the first mark belongs to. */
+    uint64_t count;                   /* Entries that stand now. */
+    struct buf marks;                 /* struct hint_mark before each of them. */
+    struct hint_build_stream *stream; /* If set, it gets the effects, and there are no marks. */
 };
 /* No disk needed */
 void hint_build_open(struct hint_build *build, const struct hint_source *source);
@@ -52,6 +53,24 @@ enum err hint_build_feed(struct hint_build *build, struct slice data);
 /* All bytes were fed. OK: it is the file that the manifest names, and build->hint is finished. */
 enum err hint_build_finish(struct hint_build *build);
 void hint_build_close(struct hint_build *build);
+
+/* Visits the entries that a file's hint would have, with the memory of one group. A segment is read twice, because a
+ * cut record follows the entries that it voids. Do not move this struct. */
+struct hint_build_stream {
+    struct hint_build build;
+    void (*visit)(void *context, const struct hint_entry *entry);
+    void *context;
+    uint64_t offset; /* Of the next bytes to feed. */
+    struct buf cuts; /* The cut records: u64 offset, u64 index. */
+    bool has_all_cuts;
+};
+void hint_build_stream_open(struct hint_build_stream *stream, const struct hint_source *source,
+                            void (*visit)(void *context, const struct hint_entry *entry),
+                            void *context);
+/* Takes bytes from stream->offset on, within the used size. OK: all entries were visited. ERR_MORE: feed it again.
+ * Other errors as for hint_build_feed(). */
+enum err hint_build_stream_feed(struct hint_build_stream *stream, struct slice data);
+void hint_build_stream_close(struct hint_build_stream *stream);
 
 /* Adds one effect at @offset of the file. */
 void hint_build_effect(struct hint *hint, uint64_t revision, uint32_t offset,

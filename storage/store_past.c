@@ -10,6 +10,7 @@
 
 #define EFFECTS_MIN 64u
 #define UNIT_SIZE (16u * KIB) /* bytes that cost as much to verify as one effect to look at */
+#define DATA_PIECE_SIZE (128u * KIB) /* Of a file without a hint, per read. */
 
 struct store_chunk {
     struct list link; /* In store.pieces. */
@@ -25,7 +26,7 @@ struct store_chunk {
 
 struct store_past_file {
     uint32_t number;
-    bool is_log; /* Its entries are read one by one. */
+    bool is_log; /* Its entries are read one by one, as long as the log has them. */
     uint64_t first_index;
     uint64_t last_index;
 };
@@ -484,17 +485,21 @@ static enum err scan_changes(struct store_past *past, int64_t *budget)
 
 /* ---- from the files ------------------------------------------------------------------------------------- */
 
-static void hint_end(struct store_scan *scan)
+static void file_end(struct store_scan *scan)
 {
     if (scan->is_open) hint_reader_close(&scan->reader);
     scan->is_open = false;
     chunk_end(scan->piece.chunk);
     scan->piece.chunk = NULL;
+    if (scan->stream != NULL) hint_build_stream_close(scan->stream);
+    mem_free(scan->stream);
+    scan->stream = NULL;
+    scan->next = 0;
 }
 
 void store_scan_end(struct store_scan *scan)
 {
-    hint_end(scan);
+    file_end(scan);
     chunk_end(scan->records.chunk);
     scan->records.chunk = NULL;
     buf_close(&scan->files);
@@ -546,7 +551,6 @@ void store_scan_begin(struct store *store, struct store_scan *scan, uint64_t fir
         case FILE_MAKING: break;
         }
     }
-    scan->next = 0;
     store->past_lookups++;
 }
 
@@ -555,7 +559,6 @@ static enum err scan_log(struct store *store, struct store_scan *scan,
                          const struct store_past_file *file, int64_t *budget)
 {
     const uint64_t last = file->last_index < scan->last_index ? file->last_index : scan->last_index;
-    if (scan->next < file->first_index) scan->next = file->first_index;
     while (scan->next <= last) {
         struct record record;
         struct place place;
@@ -577,7 +580,6 @@ static enum err scan_log(struct store *store, struct store_scan *scan,
         if (err != OK && err != ERR_NOT_FOUND) return ERR_CORRUPT;
         scan->next++;
     }
-    scan->next = 0;
     return OK;
 }
 
@@ -612,15 +614,10 @@ static enum err hint_taken(struct store *store, struct store_scan *scan,
 }
 
 /* The hint of a file from its beginning to its end. */
-static enum err scan_hint(struct store *store, struct store_scan *scan, uint32_t number,
-                          int64_t *budget)
+static enum err scan_hint(struct store *store, struct store_scan *scan,
+                          const struct file_info *file, int64_t *budget)
 {
-    struct file_info *file = file_catalog_find(&store->catalog, number);
-    if (file == NULL || (file->state == FILE_RETIRED && file->handle < 0)) {
-        scan->has_missed_file = true;
-        hint_end(scan);
-        return OK;
-    }
+    const uint32_t number = file->file.number;
     if (file->hint_size == 0) return ERR_NOT_FOUND;
     if (scan->piece.chunk == NULL) hint_read(store, scan, number, file->hint_size, 0);
     for (;;) {
@@ -642,8 +639,66 @@ static enum err scan_hint(struct store *store, struct store_scan *scan, uint32_t
         --*budget;
         scan->visit(scan->context, &entry, (struct place){.file = number, .offset = entry.offset});
     }
-    hint_end(scan);
     return OK;
+}
+
+static void visit_streamed(void *context, const struct hint_entry *entry)
+{
+    const struct store_scan *scan = context;
+    const struct place place = {.file = scan->stream->build.file.number, .offset = entry->offset};
+    scan->visit(scan->context, entry, place);
+}
+
+/* Feeds the data file @number to scan->stream. */
+static enum err scan_data(struct store *store, struct store_scan *scan, uint32_t number,
+                          int64_t *budget)
+{
+    const struct store_chunk *chunk = scan->piece.chunk;
+    if (chunk != NULL) {
+        if (!chunk->is_done || *budget <= 0) return ERR_AGAIN;
+        if (chunk->op.result != OK) return chunk->op.result == ERR_IO ? ERR_IO : ERR_CORRUPT;
+        /* The piece is charged for as many effects as it can have. */
+        *budget -= (int64_t)(chunk->bytes.size / EFFECT_HEADER_SIZE);
+        const enum err err = hint_build_stream_feed(scan->stream, buf_slice(&chunk->bytes));
+        if (err != ERR_MORE) return err == OK ? OK : ERR_CORRUPT;
+    }
+
+    disk_file handle = -1;
+    uint64_t used = 0;
+    if (store_file_handle(store, number, &handle, &used) != OK) return ERR_IO;
+    const uint64_t rest = scan->stream->build.file.used - scan->stream->offset;
+    chunk_end(scan->piece.chunk);
+    scan->piece.chunk = chunk_begin(store, number, handle, scan->stream->offset,
+                                    rest < DATA_PIECE_SIZE ? rest : DATA_PIECE_SIZE);
+    scan->piece.chunk->records = &scan->piece;
+    return ERR_AGAIN;
+}
+
+/* A hint is only a cache, for which a full disk may have had no space. The data file then takes its place. */
+static enum err scan_sealed(struct store *store, struct store_scan *scan, uint32_t number,
+                            int64_t *budget)
+{
+    const struct file_info *file = file_catalog_find(&store->catalog, number);
+    if (file == NULL || (file->state == FILE_RETIRED && file->handle < 0)) {
+        scan->has_missed_file = true;
+        return OK;
+    }
+    CHECK(file->state != FILE_GROWING);
+
+    if (scan->stream == NULL) {
+        const enum err err = scan_hint(store, scan, file, budget);
+        if (err == OK || err == ERR_AGAIN) return err;
+
+        const struct hint_source source = {.cluster_id = store->config.cluster_id,
+                                           .shard = store->config.shard,
+                                           .file = &file->file};
+        file_end(scan);
+        scan->stream = mem_zero(sizeof *scan->stream);
+        hint_build_stream_open(scan->stream, &source, visit_streamed, scan);
+        /* The scrubber rewrites the hint, or reports that the data file is corrupt too. */
+        if (store->scrub.doubtful == 0) store->scrub.doubtful = number;
+    }
+    return scan_data(store, scan, number, budget);
 }
 
 enum err store_scan_file(struct store *store, struct store_scan *scan, int64_t *budget)
@@ -651,8 +706,14 @@ enum err store_scan_file(struct store *store, struct store_scan *scan, int64_t *
     struct store_past_file file;
     const uint64_t at = scan->files.size - sizeof file;
     memcpy(&file, scan->files.data + at, sizeof file);
-    const enum err err = file.is_log ? scan_log(store, scan, &file, budget)
-                                     : scan_hint(store, scan, file.number, budget);
+    if (scan->next < file.first_index) scan->next = file.first_index;
+
+    /* The segment may leave the retained log at any time during the scan. */
+    const bool is_logged = file.is_log && scan->next >= store->log.first_index;
+    if (!is_logged) store_records_close(store, &scan->records);
+    const enum err err = is_logged ? scan_log(store, scan, &file, budget)
+                                   : scan_sealed(store, scan, file.number, budget);
+    if (err != ERR_AGAIN) file_end(scan);
     if (err == OK) scan->files.size = at;
     return err;
 }

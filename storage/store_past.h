@@ -69,7 +69,8 @@ void store_records_close(struct store *store, struct store_records *records);
 /* ---- effects in the files ---------------------------------------------------------------------------- */
 
 /* Visits the effects that the data files still hold, with their places. It also reads files that compaction has
- * replaced, so it may visit an effect twice. Zero-initialize, set the first three fields, and do not move it. */
+ * replaced, and starts a file again if its hint or the log fails it, so it may visit an effect twice.
+ * Zero-initialize, set the first three fields, and do not move it. */
 struct store_scan {
     void (*visit)(void *context, const struct hint_entry *entry, struct place place);
     void *context;
@@ -82,7 +83,8 @@ struct store_scan {
     uint64_t next; /* The next entry of a file without a hint. */
     struct store_records records, piece;
     struct hint_reader reader;
-    bool is_open; /* The reader has the hint of the next file. */
+    bool is_open;                     /* The reader has the hint of the next file. */
+    struct hint_build_stream *stream; /* Reads the next file itself, if its hint is unusable. */
 };
 /* Selects the files that may have effects of the entries @first_index to @last_index. */
 void store_scan_begin(struct store *store, struct store_scan *scan, uint64_t first_index,

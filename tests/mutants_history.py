@@ -59,4 +59,32 @@ MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
         "job->inputs[0].first_index, next->base_index);",
         ["test_store_history survive"],
     ),
+    (
+        "history: old values need a hint file",
+        "storage/store_past.c",
+        "if (err == OK || err == ERR_AGAIN) return err;",
+        "if (err != ERR_MORE) return err;",
+        ["test_store_history without_hints"],
+    ),
+    (
+        "history: a scan reads a segment that has left the log",
+        "storage/store_past.c",
+        "file.is_log && scan->next >= store->log.first_index",
+        "file.is_log",
+        ["test_store_history outlasts"],
+    ),
+    (
+        "history: a scan ignores cut records",
+        "storage/hint_build.c",
+        "index >= get_u64(item + 8)) return true;",
+        "index >= get_u64(item + 8)) break;",
+        ["test_store_history truncated"],
+    ),
+    (
+        "history: a scan ignores a cut in the next segment",
+        "storage/hint_build.c",
+        "return index > stream->build.file.last_index;",
+        "return false;",
+        ["test_store_history truncated"],
+    ),
 ]

@@ -98,6 +98,17 @@ static void restart(void)
     model_settle(&model);
 }
 
+static enum err finish(struct store_past *past)
+{
+    enum err err = ERR_AGAIN;
+    for (uint32_t i = 0; i < 10000 && err == ERR_AGAIN; i++) {
+        int64_t budget = 1000;
+        err = store_past_step(past, &budget);
+        sim_disk_settle(&model.disk);
+    }
+    return err;
+}
+
 /* False if the value that entry @index replaced is gone. A value that is found must be the right one. */
 static bool has_previous(uint64_t index)
 {
@@ -107,12 +118,7 @@ static bool has_previous(uint64_t index)
     struct store_past *past = store_past_open_previous(
         model.store, some_space(wanted->key), revision_of(index, 0), wanted->revision,
         slice_text(name), slice_of(name, strlen(name) + 1));
-    enum err err = ERR_AGAIN;
-    for (uint32_t i = 0; i < 10000 && err == ERR_AGAIN; i++) {
-        int64_t budget = 1000;
-        err = store_past_step(past, &budget);
-        sim_disk_settle(&model.disk);
-    }
+    const enum err err = finish(past);
 
     if (err != ERR_NOT_FOUND) {
         const struct keydir_entry *entry = keydir_find(past->keys.undo, slice_text(name));
@@ -318,5 +324,122 @@ TEST(store_history, a_delete_stays_until_the_horizon_passes_the_next_put)
 
     const struct file_info *file = file_catalog_of_index(&model.store->catalog, index);
     EXPECT_TRUE(file != NULL && file->file.is_table && file->deletes > 0);
+    stop();
+}
+
+/* ---- files without a usable hint ------------------------------------------------------------------ */
+
+enum hint_fault { HINT_UNWRITTEN, HINT_DELETED, HINT_CORRUPT, HINT_FAULTS };
+
+static void spoil_hints(enum hint_fault fault)
+{
+    for (uint32_t i = 0; i < model.store->catalog.order_count; i++) {
+        struct file_info *file = model.store->catalog.order[i];
+        char name[HINT_NAME_SIZE];
+        if (file->state != FILE_SEALED) continue;
+        hint_name(name, model.config.folder, file->file.number);
+        if (fault == HINT_CORRUPT) {
+            sim_disk_flip(&model.disk, name, 8 * file->hint_size - 1);
+        } else {
+            EXPECT_TRUE(sim_disk_drop(&model.disk, name));
+        }
+        /* A segment that is sealed on a full disk is in this state. */
+        if (fault == HINT_UNWRITTEN) file->hint_size = 0;
+    }
+}
+
+TEST(store_history, replaced_values_are_found_without_hints)
+{
+    for (enum hint_fault fault = 0; fault < HINT_FAULTS; fault++) {
+        start(6);
+        for (uint32_t i = 0; i < 300; i++) {
+            change_randomly();
+            model_idle(&model);
+        }
+        spoil_hints(fault);
+        EXPECT_LT(0, expect_whole_reach());
+        EXPECT_LT(0, model.store->scrub.doubtful);
+        stop();
+    }
+}
+
+TEST(store_history, a_corrupt_file_without_a_hint_is_an_error_and_not_a_released_value)
+{
+    start(7);
+    const uint64_t index = change(EFFECT_PUT, 1, 20 * KIB);
+    age(index);
+    spoil_hints(HINT_UNWRITTEN);
+    EXPECT_EQ(corrupt(slice_of(model.keys[1].value.data, 8)), 1);
+
+    char name[400];
+    model_key_name(1, name);
+    struct store_past *past = store_past_open_previous(
+        model.store, some_space(1), revision_of(change(EFFECT_DELETE, 1, 0), 0),
+        revision_of(index, 0), slice_text(name), slice_of(name, strlen(name) + 1));
+    EXPECT_EQ(finish(past), ERR_CORRUPT);
+    store_past_close(past);
+    stop();
+}
+
+static void list_effect(void *context, const struct hint_entry *entry, struct place place)
+{
+    buf_u64(context, entry->revision);
+    buf_u32(context, place.file);
+    buf_u32(context, place.offset);
+}
+
+/* Lists the effects of the entries up to @index. With @ages, they leave the log after the scan has begun. */
+static struct buf list_effects(uint64_t index, bool ages)
+{
+    struct buf list = {0};
+    struct store_scan scan = {.visit = list_effect, .context = &list};
+    const uint64_t pin = store_pin(model.store);
+    store_scan_begin(model.store, &scan, 0, index);
+    if (ages) age(index);
+    for (uint32_t i = 0; i < 10000 && store_scan_has_more(&scan); i++) {
+        int64_t budget = 10;
+        const enum err err = store_scan_file(model.store, &scan, &budget);
+        if (err != ERR_AGAIN) EXPECT_EQ(err, OK);
+        sim_disk_settle(&model.disk);
+    }
+    EXPECT_FALSE(store_scan_has_more(&scan) || scan.has_missed_file);
+    store_scan_end(&scan);
+    store_unpin(model.store, pin);
+    return list;
+}
+
+TEST(store_history, a_scan_outlasts_the_retained_log)
+{
+    start(8);
+    const uint64_t index = change(EFFECT_PUT, 1, 100);
+    struct buf list = list_effects(index, true);
+    EXPECT_LT(0, list.size);
+    EXPECT_EQ(get_u64(list.data), revision_of(index, 0));
+    buf_close(&list);
+    stop();
+}
+
+TEST(store_history, a_scan_of_data_files_omits_truncated_entries)
+{
+    start(9);
+    model.config.segment_size = 512 * KIB; /* Several reads per file. */
+    model.config.retention_size = UINT64_MAX;
+    restart();
+    for (uint32_t round = 0; round < 200; round++) {
+        for (uint32_t i = 0; i < 6; i++) {
+            model_append(&model);
+            EXPECT_EQ(store_flush_wait(model.store), OK);
+        }
+        model_cut(&model, model.last_index - below(5));
+        model_settle(&model);
+        model_idle(&model);
+    }
+
+    struct buf expected = list_effects(model.last_index, false);
+    spoil_hints(HINT_DELETED);
+    struct buf found = list_effects(model.last_index, false);
+    EXPECT_TRUE(slice_equal(buf_slice(&found), buf_slice(&expected)));
+    buf_close(&expected);
+    buf_close(&found);
     stop();
 }
