@@ -36,6 +36,7 @@ struct ending {
 static void exit_with_verdict(int number)
 {
     (void)number;
+    /* NOLINTNEXTLINE(bugprone-signal-handler): it only loads an atomic variable. */
     _exit(ABORTED + (int)host_watchdog_verdict());
 }
 
