@@ -248,6 +248,9 @@ static void run_round(struct core *core)
     collect_main_thread(node, &evidence);
     collect_reports(core, &evidence);
 
+    const bool is_missed = (health_judge_served_elsewhere(&evidence) & ~node->report.served & 1) !=
+                           0;
+    node->missed_count = is_missed ? node->missed_count + 1 : 0;
     health_judge_advance(&node->state, &evidence);
     /* A node in a crash loop must not be ready while it waits for the first reports. */
     node->may_withdraw = health_judge_may_withdraw(&evidence, &node->state.verdict) ||
@@ -293,6 +296,12 @@ const char *health_unready_reason(const struct core *core)
     const struct health_node *node = core->health->node;
     if (node == NULL || !node->may_withdraw || !core->config->avoid_sick_nodes) return NULL;
     return node->report.level == HEALTH_SICK ? health_cause_text(node->report.cause) : NULL;
+}
+
+/* The reports from before the loss of a quorum must expire first. */
+bool health_misses_shard_0(const struct core *core)
+{
+    return core->health->node != NULL && core->health->node->missed_count > REPORT_ROUNDS;
 }
 
 bool health_avoids(const struct core *core, uint64_t node)

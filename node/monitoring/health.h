@@ -37,6 +37,8 @@ void health_note_cpu_wait(struct core *core, uint64_t us);
 struct health_verdict health_verdict(const struct core *core);
 /* Returns why clients should use another node, or NULL. */
 const char *health_unready_reason(const struct core *core);
+/* True if shard 0 has been responding to other nodes, but not to this one. */
+bool health_misses_shard_0(const struct core *core);
 /* True if @node, which may be this one, should get no leadership. */
 bool health_avoids(const struct core *core, uint64_t node);
 struct health_stats health_stats(const struct core *core);

@@ -63,6 +63,7 @@ struct health_node {
     struct health_report report;
     struct health_state state;
     bool may_withdraw;
+    uint32_t missed_count; /* Rounds in a row in which shard 0 has served only other nodes. */
     struct health_stats stats;
 };
 

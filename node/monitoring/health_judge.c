@@ -173,12 +173,17 @@ static struct health_verdict sick_if(bool is_sick, enum health_cause cause, uint
     return (struct health_verdict){.level = HEALTH_SICK, .cause = cause, .subject = shards};
 }
 
+uint64_t health_judge_served_elsewhere(const struct health_evidence *evidence)
+{
+    uint64_t served = 0;
+    for (uint32_t i = 1; i < evidence->count; i++) served |= evidence->reports[i]->served;
+    return served;
+}
+
 struct health_verdict health_judge(const struct health_evidence *evidence)
 {
     /* A shard that fails on all nodes says nothing about this one. */
-    uint64_t failing = 0;
-    for (uint32_t i = 1; i < evidence->count; i++)
-        failing |= evidence->failing & evidence->reports[i]->served;
+    const uint64_t failing = evidence->failing & health_judge_served_elsewhere(evidence);
 
     /* Within a level, an earlier symptom may explain a later one. */
     const struct health_verdict symptoms[] = {
@@ -267,11 +272,14 @@ void health_judge_advance(struct health_state *state, const struct health_eviden
 bool health_judge_may_withdraw(const struct health_evidence *evidence,
                                const struct health_verdict *verdict)
 {
+    /* While shard 0 serves no node, the other shards keep nodes ready. */
+    const uint64_t served = evidence->reports[0]->served | health_judge_served_elsewhere(evidence);
+    const uint64_t needed = (served & 1) != 0 ? 1 : served;
     uint32_t usable_count = 0;
     for (uint32_t i = 1; i < evidence->count; i++) {
         const struct health_report *report = evidence->reports[i];
         usable_count += report->level < HEALTH_SICK && report->cause != verdict->cause &&
-                        (report->served & 1) != 0;
+                        (report->served & needed) != 0;
     }
     /* Slow nodes still carry load, which would overwhelm a minority. */
     return is_latency(verdict->cause) ? 2 * usable_count >= evidence->count : usable_count > 0;

@@ -43,6 +43,8 @@ struct health_state {
     uint32_t episode_count;     /* Since the verdict has had a cause. */
 };
 
+/* Returns a bit for each shard whose probe succeeds on another node. */
+uint64_t health_judge_served_elsewhere(const struct health_evidence *evidence);
 /* Returns the worst symptom at this moment. */
 struct health_verdict health_judge(const struct health_evidence *evidence);
 /* Call once per round. Turns a lasting symptom into a verdict, and ends that with hysteresis. */

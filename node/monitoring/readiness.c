@@ -5,6 +5,7 @@
 #include "node/engine/shard.h"
 #include "node/monitoring/health.h"
 #include "node/monitoring/vitals_inner.h"
+#include "node/replication/bus/shard_status.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
@@ -125,9 +126,34 @@ bool readiness_is_sick(const struct core *core, char reason[READINESS_REASON_SIZ
     return text != NULL;
 }
 
+static bool owns_slots(const struct shard_map *map, uint32_t shard)
+{
+    return map->shards[shard].state != SHARD_ABSENT &&
+           memchr(map->owners, (int)shard, sizeof map->owners) != NULL;
+}
+
+/* A node cannot tell a lost quorum from a partition that leaves it in the minority. If it reaches half of the shards,
+ * the other side serves no more than it does. */
+static bool serves_without_shard_0(const struct core *core)
+{
+    const struct sharding *sharding = core->sharding;
+    if (sharding->view == NULL || !sharding->view->is_ready || sharding->map == NULL) return false;
+    if (!leader_would_serve(core) || health_misses_shard_0(core)) return false;
+
+    uint32_t count = 0;
+    uint32_t led_count = 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (!owns_slots(sharding->map, id)) continue;
+        count++;
+        led_count += id != 0 && shard_status_leader(core, id) != 0;
+    }
+    return 2 * led_count >= count;
+}
+
 bool readiness_is_ready(const struct core *core, char reason[READINESS_REASON_SIZE])
 {
-    return leader_serves(core, reason) && shard_view_is_ready(core, reason) &&
+    return (leader_serves(core, reason) || serves_without_shard_0(core)) &&
+           shard_view_is_ready(core, reason) &&
            !awaits(core, PEER_SEARCH_CATCHING_UP, "the replica is catching up", reason) &&
            !readiness_awaits_index(core, reason) && !readiness_is_sick(core, reason);
 }

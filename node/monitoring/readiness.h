@@ -1,7 +1,7 @@
 /* readiness.h - decides whether a node is ready, for /readyz and the metric of that name.
  *
- * A node is ready while it reaches a leader of shard 0 and is not sick (health.h), except for two phases after a start.
- * They make a rolling restart that waits for readiness safe:
+ * A node is ready while it is not sick (health.h) and reaches a leader of shard 0, or else the leaders of half of the
+ * shards. The exceptions are two phases after a start, which make a rolling restart that waits for readiness safe:
  *
  * - Its replicas of the other shards must join their quorums (shard_view_is_ready()).
  * - Its replicas must catch up and rebuild their search indexes (node/search/indexer.h). That applies only while it

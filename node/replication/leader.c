@@ -37,7 +37,7 @@ bool leader_should_await_index(const struct core *core, uint64_t target)
            core->peers->self_search == PEER_SEARCH_COMPLETE;
 }
 
-bool leader_serves(const struct core *core, char *reason)
+static bool serves(const struct core *core, bool needs_leader, char *reason)
 {
     const struct shard *shard = core->shard;
     const char *text = "";
@@ -64,6 +64,7 @@ bool leader_serves(const struct core *core, char *reason)
         const uint64_t leader = replica_leader(core->shard->replica);
         char refusal[8];
         (void)peering_refusal(core, refusal, sizeof refusal);
+        if (!needs_leader) return refusal[0] == 0;
         if (leader == 0) text = "no leader is known";
         if (leader == 0 && reason != NULL && peers_others(core->peers) > 0 && refusal[0] == 0) {
             uint32_t needed = 0;
@@ -80,4 +81,14 @@ bool leader_serves(const struct core *core, char *reason)
     }
     if (reason != NULL) (void)snprintf(reason, 64, "%s", text);
     return text[0] == 0;
+}
+
+bool leader_serves(const struct core *core, char *reason)
+{
+    return serves(core, true, reason);
+}
+
+bool leader_would_serve(const struct core *core)
+{
+    return serves(core, false, NULL);
 }

@@ -23,5 +23,7 @@ bool leader_should_await_index(const struct core *core, uint64_t target);
 /* True if this node or a reachable leader can serve linearizable commands. Otherwise writes the cause to @reason (64
  * bytes; may be NULL). */
 bool leader_serves(const struct core *core, char *reason);
+/* Like leader_serves(), but also true if this replica lacks only a leader. */
+bool leader_would_serve(const struct core *core);
 
 #endif

@@ -152,6 +152,24 @@ class Links(Case):
         self.assertEqual(third.call("MGET", *range(20)), [b"3"] * 20)
 
 
+class Quorum(unittest.TestCase):
+    def test_nodes_stay_ready_and_serve_without_shard_0(self):
+        cluster = self.enterContext(ShardedCluster(4, shards=1))
+        survivors = cluster.nodes[:2]
+        cluster.run("MOVE", 0, cluster.add_shard(*cluster.nodes[:3]))
+        wait_until("all nodes are ready", lambda: all(map(is_ready, cluster.nodes)))
+        for node in cluster.nodes[2:]:
+            node.kill()
+        for node in survivors:
+            wait_until("the alert's metric names shard 0",
+                       lambda node=node: metric(node, 'shard_has_leader{shard="0"}') == 0, PATIENCE)
+        time.sleep(6)
+        wait_until("both are ready", lambda: all(map(is_ready, survivors)))
+        self.assertEqual([node.call("INCR", "writes") for node in survivors], [1, 2])
+        survivors[1].kill()
+        wait_until("a node that serves nothing is not ready", lambda: not is_ready(survivors[0]), PATIENCE)
+
+
 if __name__ == "__main__":
     network.enter()
     if network.is_entered():

@@ -1,7 +1,9 @@
 /* scenario_health.c - the cluster routes around one sick node or link, and leaves a healthy one alone. */
+#include "node/engine/shard.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/health.h"
 #include "node/monitoring/readiness.h"
+#include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
 #include "tests/sim/scenario_shard.h"
 
@@ -251,6 +253,77 @@ TEST(health, a_shard_without_a_quorum_makes_no_node_unready)
     sim_net_heal(sim);
     expect_no_reaction();
     scenario_end(sim);
+}
+
+/* Of five nodes, the first two are a quorum of shard 1, but not of shards 0 and 2. */
+static void lose_shard_0(const char *first_move, const char *second_move)
+{
+    sim = scenario_shard_begin(5, 1, 1);
+    scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
+    scenario_shard_run(sim, "ADD REPLICAS n3,n4,n5");
+    if (first_move != NULL) scenario_shard_run(sim, first_move);
+    if (second_move != NULL) scenario_shard_run(sim, second_move);
+    sim_run_for(sim, 5000);
+    sim_crash(sim, 2, false);
+    sim_run_for(sim, 5000);
+    for (uint32_t i = 3; i < 5; i++) sim_crash(sim, i, false);
+}
+
+static void restore_shard_0_and_end(void)
+{
+    for (uint32_t i = 2; i < 5; i++) EXPECT_TRUE(sim_start(sim, i));
+    sim_run_for(sim, RECOVERY_MS);
+    for (uint32_t i = 0; i < 5; i++) EXPECT_TRUE(is_ready(i));
+    scenario_end(sim);
+}
+
+TEST(health, without_shard_0_nodes_stay_ready_unless_sick_or_restarted)
+{
+    lose_shard_0("MOVE 0 1", NULL);
+    for (uint32_t i = 0; i < WATCH_MS / 100; i++) {
+        sim_run_for(sim, 100);
+        EXPECT_TRUE(is_ready(i % 2));
+        EXPECT_TEXT(sim_ask(sim, i % 2, 1000, "SET k 1"), "+OK\r\n");
+    }
+
+    sim->nodes[0].net.stuck_thread_count = one_stuck_thread;
+    sim_run_for(sim, 5000);
+    EXPECT_FALSE(is_ready(0));
+    sim->nodes[0].net.stuck_thread_count = NULL;
+
+    sim_crash(sim, 1, false);
+    EXPECT_TRUE(sim_start(sim, 1));
+    sim_run_for(sim, RECOVERY_MS);
+    EXPECT_TRUE(is_ready(0));
+    EXPECT_FALSE(is_ready(1));
+    restore_shard_0_and_end();
+}
+
+TEST(health, without_shard_0_a_node_needs_half_of_the_shards_with_slots)
+{
+    for (uint32_t moves = 0; moves < 2; moves++) {
+        lose_shard_0(moves ? "MOVE 0 1" : NULL, moves ? "MOVE 1 2" : NULL);
+        sim_run_for(sim, 5000);
+        EXPECT_FALSE(is_ready(0) || is_ready(1));
+        restore_shard_0_and_end();
+    }
+}
+
+TEST(health, a_node_that_alone_misses_shard_0_is_not_ready)
+{
+    const uint32_t data_leader = begin(2);
+    const uint32_t cut = data_leader != sim_leader(sim) ? data_leader : (data_leader + 1) % NODES;
+    for (uint32_t i = 0; i < NODES; i++) sim->nodes[i].config.avoid_sick_nodes = false;
+    if (data_leader != cut)
+        shard_want_transfer(sim_core(sim, 1, data_leader)->core->shard,
+                            sim_core(sim, 1, cut)->core->peers->self.node_id,
+                            sim_core(sim, 1, data_leader)->core->now_ms);
+    sim_run_for(sim, 2000);
+    sim_net_block(sim, sim_leader(sim), cut);
+    sim_run_for(sim, RECOVERY_MS);
+    EXPECT_EQ(leader(), cut);
+    EXPECT_FALSE(is_ready(cut));
+    heal_and_end();
 }
 
 TEST(health, a_distant_node_with_a_slower_disk_is_healthy)
