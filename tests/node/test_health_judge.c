@@ -132,6 +132,56 @@ TEST(health_judge, an_intermittent_symptom_does_not_make_the_verdict_flap)
     EXPECT_EQ(state.verdict.level, HEALTH_GOOD);
 }
 
+static uint32_t rounds_until(enum health_level level, struct health_state *state,
+                             const struct health_evidence *evidence)
+{
+    uint32_t count = 0;
+    for (; count < 100 && state->verdict.level != level; count++)
+        health_judge_advance(state, evidence);
+    return count;
+}
+
+TEST(health_judge, a_node_is_not_blamed_for_loss_that_shows_on_its_link_first)
+{
+    struct health_state state = {0};
+    begin(3);
+    const struct health_evidence evidence = seen_by(0);
+    link_of(0, 1)->round_trip = latency(50000);
+    for (uint32_t round = 0; round < 20; round++) {
+        if (round == 4) link_of(2, 1)->round_trip.peak_us = 50000;
+        health_judge_advance(&state, &evidence);
+        EXPECT_EQ(state.verdict.level, HEALTH_GOOD);
+    }
+}
+
+TEST(health_judge, a_failed_probe_counts_once_idle_replicas_have_probed_again)
+{
+    begin(3);
+    struct health_evidence evidence = seen_by(0);
+    evidence.failing = 1;
+    EXPECT_EQ(rounds_until(HEALTH_SICK, &(struct health_state){0}, &evidence), 6);
+}
+
+TEST(health_judge, a_sick_node_is_not_ready_as_soon_as_one_link_recovers)
+{
+    struct health_state state = {0};
+    begin(3);
+    const struct health_evidence evidence = seen_by(0);
+    delay_echoes_to(0, 50000);
+    for (uint32_t round = 0; round < 10; round++) health_judge_advance(&state, &evidence);
+    link_of(1, 0)->round_trip = latency(USUAL_US);
+    EXPECT_EQ(rounds_until(HEALTH_IMPAIRED, &state, &evidence), HEALTH_HOLD_ROUNDS + 1);
+}
+
+TEST(health_judge, nodes_with_the_same_symptom_cannot_take_the_clients)
+{
+    const struct health_verdict broken = {.cause = HEALTH_READS_HANG};
+    begin(3);
+    const struct health_evidence evidence = seen_by(0);
+    reports[1].cause = reports[2].cause = broken.cause;
+    EXPECT_FALSE(health_judge_may_withdraw(&evidence, &broken));
+}
+
 TEST(health_series, a_change_becomes_the_peak_then_sustained_and_then_the_baseline)
 {
     struct health_series series = {0};

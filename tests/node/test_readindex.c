@@ -203,7 +203,7 @@ TEST(readindex, malformed_frames_are_corrupt)
     trio_close(&trio);
 }
 
-TEST(readindex, only_the_answer_to_the_newest_question_counts)
+TEST(readindex, only_an_answer_to_a_pending_question_counts)
 {
     struct trio trio;
     uint64_t index = 0;
@@ -238,6 +238,31 @@ TEST(readindex, only_the_answer_to_the_newest_question_counts)
     EXPECT_EQ(tell(core, leader, core->readindex->number, 7, 1), OK);
     EXPECT_EQ(readindex_get(core, next, &index), READINDEX_OK);
     EXPECT_EQ(index, 999);
+    trio_close(&trio);
+}
+
+TEST(readindex, a_late_answer_counts_only_within_its_round)
+{
+    struct trio trio;
+    uint64_t index = 0;
+    trio_open(&trio);
+    struct core *core = core_at(&trio, 1);
+    const uint64_t leader = core_at(&trio, 0)->identity->node_id;
+    core->config->election_timeout_ms = 300;
+    trio.members[1].to[0].is_swallowed = true;
+    const uint64_t ticket = readindex_want(core);
+    trio_run(&trio, 5);
+    const uint64_t first = core->readindex->number;
+    EXPECT_EQ(settle(&trio, 1, ticket, 350), READINDEX_WAITS);
+    EXPECT_EQ(core->readindex->number, first + 1);
+    EXPECT_EQ(tell(core, leader, first, 7, 1), OK);
+    EXPECT_EQ(readindex_get(core, ticket, &index), READINDEX_OK);
+
+    /* The retry was sent before this read arrived, so its index may miss an acknowledged write. */
+    const uint64_t next = readindex_want(core);
+    trio_run(&trio, 5);
+    EXPECT_EQ(tell(core, leader, first + 1, 7, 1), OK);
+    EXPECT_EQ(readindex_get(core, next, &index), READINDEX_WAITS);
     trio_close(&trio);
 }
 

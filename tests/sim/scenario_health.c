@@ -245,11 +245,25 @@ TEST(health, nothing_moves_if_all_nodes_are_equally_sick)
     }
 }
 
+TEST(health, nothing_moves_to_nodes_that_are_sick_in_another_way)
+{
+    const uint32_t first = begin(1);
+    for (uint32_t i = 1; i < NODES; i++) delay_reads((first + i) % NODES, HUNG);
+    sim_run_for(sim, RECOVERY_MS);
+    sim->nodes[first].net.stuck_thread_count = one_stuck_thread;
+    sim_run_for(sim, 5000);
+    expect_no_reaction();
+    sim->nodes[first].net.stuck_thread_count = NULL;
+    heal_and_end();
+}
+
 TEST(health, a_shard_without_a_quorum_makes_no_node_unready)
 {
     (void)begin(2);
     sim->net.cut_shards = 1u << 1;
     expect_no_reaction();
+    for (uint32_t i = 0; i < NODES; i++)
+        EXPECT_EQ(health_verdict(sim->nodes[i].core).level, HEALTH_GOOD);
     sim_net_heal(sim);
     expect_no_reaction();
     scenario_end(sim);
@@ -296,6 +310,13 @@ TEST(health, without_shard_0_nodes_stay_ready_unless_sick_or_restarted)
     sim_run_for(sim, RECOVERY_MS);
     EXPECT_TRUE(is_ready(0));
     EXPECT_FALSE(is_ready(1));
+
+    core_stop(sim->nodes[0].core, sim->nodes[0].core->now_ms);
+    EXPECT_FALSE(is_ready(0));
+    sim_crash(sim, 0, false);
+    EXPECT_TRUE(sim_start(sim, 0));
+    sim_run_for(sim, RECOVERY_MS);
+    EXPECT_FALSE(is_ready(0) || is_ready(1));
     restore_shard_0_and_end();
 }
 
