@@ -4,6 +4,7 @@ JUDGE = "node/monitoring/health_judge.c"
 PROBE = "node/monitoring/health_probe.c"
 READINESS = "node/monitoring/readiness.c"
 READ_INDEX = "node/replication/readindex.c"
+ROUTE = "node/monitoring/health_route.c"
 UNIT = ["test_health_judge"]
 
 
@@ -57,6 +58,14 @@ MUTANTS = [
     ("health, shard 0: a sick node is ready", JUDGE, "(served & 1) != 0 ? 1 : served", "1", scenario("without_shard_0_nodes")),
     ("health, shard 0: a node that alone misses it is ready", READINESS, "health_misses_shard_0(core)", "false",
      scenario("a_node_that_alone")),
+
+    ("health, routes: a slow thread is ignored", JUDGE, "judge_threads(evidence),", "", scenario("a_node_with_a_slow_shard")),
+    ("health, routes: threads are not compared", JUDGE, " || own_us <= FACTOR * other_us", "", scenario("threads_that")),
+    ("health, routes: idle nodes are a stale reference", ROUTE, "is_slow_elsewhere(evidence)", "false", scenario("threads_that")),
+    ("health, routes: a busy thread is slow", ROUTE, "us > work_us ? us - work_us : 0", "us", scenario("threads_that")),
+    ("health, routes: any reply is a success", ROUTE, "kind == SERVED ? 0 : MISSES_MAX", "0", scenario("a_node_without")),
+    ("health, routes: only local replicas are probed", ROUTE, "if (to.node != 0)", "if (to.node == node->report.node)",
+     scenario("a_node_without")),
 
     ("health, read index: a late response is dropped", READ_INDEX, "< reads->first_number", "< reads->number", ["test_readindex"]),
     ("health, read index: a response of an earlier round counts", READ_INDEX, "reads->first_number = 0;", "", ["test_readindex"]),

@@ -56,10 +56,14 @@ struct health_peer *health_peer_of(struct core *core, const struct peer *peer)
     return state;
 }
 
+bool health_is_known_to(const struct core *core, const struct peer *peer)
+{
+    return peer->level >= WIRE_LEVEL_FINALIZE && core->peers->self_level >= WIRE_LEVEL_FINALIZE;
+}
+
 void health_send(struct core *core, struct peer *peer, struct slice body)
 {
-    if (!peer->is_connected || peer->level < WIRE_LEVEL_FINALIZE ||
-        core->peers->self_level < WIRE_LEVEL_FINALIZE ||
+    if (!peer->is_connected || !health_is_known_to(core, peer) ||
         peer_queued(peer) > CORE_FORWARD_SHARE_SIZE)
         return;
     (void)peer_send(core->peers, peer, WIRE_HEALTH, body); /* The next one follows soon. */
@@ -108,10 +112,30 @@ void health_receive_local(struct core *core, const struct bus_message *message)
 
 void health_note_work(struct core *core, uint64_t us)
 {
+    struct health *health = core->health;
+    health->work_us += us;
+    if (us > health->longest_work_us) health->longest_work_us = us;
+}
+
+uint64_t health_take_work_us(struct health *health)
+{
+    const uint64_t us = WORK_ITERATIONS * health->longest_work_us + health->work_us / WORK_SHARE;
+    health->work_us = health->longest_work_us = 0;
+    return us;
+}
+
+bool health_take_io_probe(struct core *core)
+{
     struct health_node *node = core->health->node;
-    if (node == NULL) return;
-    node->work_us += us;
-    if (us > node->longest_work_us) node->longest_work_us = us;
+    if (node == NULL || !node->is_io_probe_due) return false;
+    node->is_io_probe_due = false;
+    return true;
+}
+
+void health_note_io_delay(struct core *core, uint64_t us)
+{
+    struct health_node *node = core->health->node;
+    if (node != NULL && us > node->io_delay_us) node->io_delay_us = us;
 }
 
 void health_note_cpu_wait(struct core *core, uint64_t us)
@@ -122,7 +146,7 @@ void health_note_cpu_wait(struct core *core, uint64_t us)
 
 /* ---- a round ---------------------------------------------------------------------------------- */
 
-static void keep_slower(struct health_latency *slowest, struct health_latency latency)
+void health_keep_slower(struct health_latency *slowest, struct health_latency latency)
 {
     if (slowest->peak_us > latency.peak_us) latency.peak_us = slowest->peak_us;
     if (latency.sustained_us >= slowest->sustained_us) *slowest = latency;
@@ -146,19 +170,21 @@ static void collect_replicas(struct core *core, struct health_evidence *evidence
 
         *(result->is_served ? &node->report.served : &evidence->failing) |= bit;
         if (result->is_unreadable) evidence->unreadable |= bit;
-        keep_slower(&node->report.reads, result->reads);
-        keep_slower(&node->report.writes, result->writes);
+        health_keep_slower(&node->report.reads, result->reads);
+        health_keep_slower(&node->report.writes, result->writes);
     }
 }
 
-static void collect_main_thread(struct health_node *node, struct health_evidence *evidence)
+static void collect_main_thread(struct health *health, struct health_evidence *evidence)
 {
-    health_series_add(&node->work,
-                      WORK_ITERATIONS * node->longest_work_us + node->work_us / WORK_SHARE, 0);
+    struct health_node *node = health->node;
+    health_series_add(&node->work, health_take_work_us(health), 0);
     health_series_add(&node->cpu_waits, node->longest_wait_us, 0);
-    node->work_us = node->longest_work_us = node->longest_wait_us = 0;
+    node->longest_wait_us = 0;
     node->report.work_us = health_series_get(&node->work).peak_us;
     evidence->cpu_wait_us = health_series_get(&node->cpu_waits).sustained_us;
+    /* This is the reference for other nodes even if this one has no further threads. */
+    node->report.threads.peak_us = health_series_get(&node->cpu_waits).peak_us;
 }
 
 static void collect_reports(struct core *core, struct health_evidence *evidence)
@@ -232,7 +258,7 @@ static void shed_leaderships(struct core *core, const struct health_evidence *ev
     }
 }
 
-static void run_round(struct core *core)
+static void run_round(struct core *core, health_router *router)
 {
     struct health_node *node = core->health->node;
     struct health_evidence evidence = {.reports = {&node->report},
@@ -245,8 +271,10 @@ static void run_round(struct core *core)
     node->report = (struct health_report){.node = core->peers->self.node_id};
     health_echo_summarize(core, &node->report);
     collect_replicas(core, &evidence);
-    collect_main_thread(node, &evidence);
+    collect_main_thread(core->health, &evidence);
     collect_reports(core, &evidence);
+    health_route_round(core, router, &evidence);
+    node->is_io_probe_due = true;
 
     const bool is_missed = (health_judge_served_elsewhere(&evidence) & ~node->report.served & 1) !=
                            0;
@@ -260,7 +288,7 @@ static void run_round(struct core *core)
         shed_leaderships(core, &evidence);
 }
 
-void health_tick(struct core *core)
+void health_tick(struct core *core, health_router *router)
 {
     struct health *health = core->health;
     struct health_result result;
@@ -279,7 +307,7 @@ void health_tick(struct core *core)
     }
     if (health->node == NULL) health->node = mem_zero(sizeof *health->node);
     if (health_probe_tick(core, &result)) store_result(health->node, 0, bytes);
-    if (core->now_ms >= health->node->round_ms) run_round(core);
+    if (core->now_ms >= health->node->round_ms) run_round(core, router);
     health_echo_tick(core);
 }
 

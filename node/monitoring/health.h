@@ -1,6 +1,7 @@
 /* health.h - detects gray failures by measurement, and routes around a sick node (docs/reference/health.md).
  *
- * Every replica probes its shard and its disk (health_probe.c), and core 0 times echoes to all nodes (health_echo.c).
+ * Every replica probes its shard and its disk (health_probe.c). Core 0 times echoes to all nodes (health_echo.c),
+ * and probes the route to each shard (health_route.c).
  * In each round, which takes a second, core 0 exchanges a summary with the other nodes (health_report.h) and judges
  * its own node (health_judge.h). The verdict decides readiness and findings, and makes the node transfer its
  * leaderships (health_transfer.c). None of this needs a leader or the log. */
@@ -18,19 +19,26 @@ struct wire_frame;
 struct health_stats {
     uint64_t level; /* enum health_level */
     uint64_t read_us, cpu_wait_us;
-    uint64_t failing_count; /* Replicas whose probe fails. */
+    uint64_t failing_count; /* Shards whose probe fails. */
     uint64_t transfer_count;
 };
 
+/* router_node_of(), which is in a higher layer. */
+typedef uint64_t health_router(const struct core *core, uint32_t shard);
+
 void health_open(struct core *core);
 void health_close(struct core *core);
-void health_tick(struct core *core);
+void health_tick(struct core *core, health_router *router);
 /* Handles a HEALTH frame. On ERR_CORRUPT the caller closes the link. */
 enum err health_receive(struct core *core, const struct wire_frame *frame);
 void health_receive_local(struct core *core, const struct bus_message *message);
+void health_receive_probe(struct core *core, const struct bus_message *message);
 /* The event loop has worked for @us without a pause, or has waited that long for a CPU. */
 void health_note_work(struct core *core, uint64_t us);
 void health_note_cpu_wait(struct core *core, uint64_t us);
+/* True once per round. The host then sends each I/O thread an echo, and notes the delay that load does not explain. */
+bool health_take_io_probe(struct core *core);
+void health_note_io_delay(struct core *core, uint64_t us);
 
 /* In other cores than core 0, the rest describe a healthy node. */
 

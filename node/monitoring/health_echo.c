@@ -12,7 +12,7 @@
 #define BUSY_SIZE (256u * KIB) /* A link that carries this much in a round is not silent. */
 
 /* When a frame arrives, core.now_ms is still the time of the previous iteration. */
-static uint64_t clock_us(const struct core *core)
+uint64_t health_clock_us(const struct core *core)
 {
     const struct net *net = core->net;
     if (net->clock_ns != NULL) return net->clock_ns(net->context) / 1000;
@@ -34,7 +34,7 @@ void health_echo_tick(struct core *core)
     for (uint32_t i = 0; i < core->peers->count; i++) {
         struct peer *peer = &core->peers->list[i];
         uint8_t body[ECHO_SIZE] = {HEALTH_ECHO_REQUEST};
-        put_u64(body + 1, clock_us(core));
+        put_u64(body + 1, health_clock_us(core));
         put_u64(body + 9, traffic_of(peer));
         health_send(core, peer, slice_of(body, sizeof body));
     }
@@ -50,7 +50,7 @@ enum err health_echo_receive(struct core *core, struct peer *peer, struct slice 
         return OK;
     }
 
-    const uint64_t now_us = clock_us(core);
+    const uint64_t now_us = health_clock_us(core);
     const uint64_t sent_us = get_u64(body.data + 1);
     const uint64_t traffic_size = get_u64(body.data + 9);
     /* The request may be from before a restart. */

@@ -52,14 +52,25 @@ struct health_peer {
     uint32_t report_ttl; /* Rounds for which the report stays current. */
 };
 
+/* From core 0 to a shard. */
+struct health_route {
+    uint64_t node;               /* Of the replica; 0: none is reachable. */
+    uint64_t sent_us;            /* Of the latest request. */
+    uint32_t age;                /* Of that request. */
+    uint32_t miss_count;         /* Requests in a row without a positive reply. */
+    struct health_series delays; /* Only of a local replica. */
+};
+
 /* Ages are counted in rounds, so that a pause of core 0 does not make all others look silent. */
 struct health_node {
     uint64_t round_ms, echo_ms;          /* When the next ones are due. */
     struct health_peer peers[PEERS_MAX]; /* Indexed like core.peers. */
     struct health_result results[SHARDS_MAX];
     uint32_t result_ages[SHARDS_MAX];
-    uint64_t work_us, longest_work_us, longest_wait_us; /* Of this round. */
-    struct health_series work, cpu_waits;
+    struct health_route routes[SHARDS_MAX];
+    uint64_t longest_wait_us, io_delay_us; /* Of this round. */
+    struct health_series work, cpu_waits, io_delays;
+    bool is_io_probe_due;
     struct health_report report;
     struct health_state state;
     bool may_withdraw;
@@ -70,17 +81,28 @@ struct health_node {
 struct health {
     struct health_node *node; /* NULL except in core 0 of a cluster. */
     struct health_probe probe;
-    uint64_t transfer_ms;    /* No transfer begins before. */
-    uint64_t transfer_term;  /* Of the last attempt. */
-    uint32_t attempt_count;  /* In that term. */
-    uint32_t transfer_count; /* Not yet reported to core 0. */
+    uint64_t work_us, longest_work_us; /* Since health_take_work_us(). */
+    uint64_t transfer_ms;              /* No transfer begins before. */
+    uint64_t transfer_term;            /* Of the last attempt. */
+    uint32_t attempt_count;            /* In that term. */
+    uint32_t transfer_count;           /* Not yet reported to core 0. */
 };
 
 const char *health_cause_text(enum health_cause cause);
 /* Returns the state for @peer, which is empty if another node had its slot before. */
 struct health_peer *health_peer_of(struct core *core, const struct peer *peer);
+/* False if @peer runs a release without probes. */
+bool health_is_known_to(const struct core *core, const struct peer *peer);
 /* Sends a HEALTH frame, unless @peer is unreachable or does not know it. */
 void health_send(struct core *core, struct peer *peer, struct slice body);
+
+uint64_t health_clock_us(const struct core *core);
+/* Returns the delay of an echo that this thread's work since the last call explains. */
+uint64_t health_take_work_us(struct health *health);
+void health_keep_slower(struct health_latency *slowest, struct health_latency latency);
+
+/* Adds the results to @evidence and to the node's report, and sends the probes that are due. */
+void health_route_round(struct core *core, health_router *router, struct health_evidence *evidence);
 
 /* Returns true if it has filled @result. */
 bool health_probe_tick(struct core *core, struct health_result *result);

@@ -167,6 +167,24 @@ static struct health_verdict judge_disk(const struct health_evidence *evidence, 
                                    .other_us = other_us};
 }
 
+/* The main thread takes the samples, so they include its work. A slow disk is a cause of its own. */
+static struct health_verdict judge_threads(const struct health_evidence *evidence)
+{
+    uint64_t others_us[PEERS_MAX];
+    for (uint32_t i = 1; i < evidence->count; i++)
+        others_us[i - 1] = evidence->reports[i]->threads.peak_us;
+
+    const struct health_report *self = evidence->reports[0];
+    const uint64_t explained_us = (uint64_t)self->work_us + self->reads.peak_us +
+                                  self->writes.peak_us;
+    const uint64_t own_us = minus(self->threads.sustained_us, explained_us);
+    const uint64_t other_us = upper_median(others_us, evidence->count - 1);
+    if (own_us < HEALTH_THREAD_US_MIN || own_us <= FACTOR * other_us)
+        return (struct health_verdict){0};
+    return (struct health_verdict){
+        .level = HEALTH_SICK, .cause = HEALTH_CPU_STARVED, .own_us = own_us, .other_us = other_us};
+}
+
 static struct health_verdict sick_if(bool is_sick, enum health_cause cause, uint64_t shards)
 {
     if (!is_sick) return (struct health_verdict){0};
@@ -195,6 +213,7 @@ struct health_verdict health_judge(const struct health_evidence *evidence)
         judge_slow_links(evidence),
         judge_disk(evidence, true),
         judge_disk(evidence, false),
+        judge_threads(evidence),
         sick_if(failing != 0, HEALTH_SHARD_UNREACHABLE, failing)};
     struct health_verdict worst = {0};
     for (uint32_t i = 0; i < sizeof symptoms / sizeof symptoms[0]; i++) {

@@ -9,12 +9,13 @@
 
 #define HEALTH_HOLD_ROUNDS 8u       /* A verdict on a latency outlasts its symptom by this. */
 #define HEALTH_PROBATION_ROUNDS 30u /* Then the node is on probation. */
+#define HEALTH_THREAD_US_MIN 20000u /* Shorter delays of a thread are usual on a shared CPU. */
 
 struct health_evidence {
     const struct health_report
         *reports[PEERS_MAX + 1]; /* The current ones; this node's is first. */
     uint32_t count;
-    /* Sets of this node's replicas, by shard. */
+    /* Sets of the replicas that this node uses, by shard. */
     uint64_t failing;      /* Their probe gets no read index. */
     uint64_t unreadable;   /* Their disk reads hang or fail. */
     uint64_t stuck;        /* Their thread does not report. */

@@ -20,6 +20,7 @@ void health_report_encode(const struct health_report *report, struct buf *out)
     buf_u64(out, report->served);
     put_latency(report->reads, out);
     put_latency(report->writes, out);
+    put_latency(report->threads, out);
 
     for (uint32_t i = 0; i < report->link_count; i++) {
         buf_u64(out, report->links[i].node);
@@ -56,6 +57,7 @@ bool health_report_decode(struct reader *reader, struct health_report *report)
     report->served = reader_u64(reader);
     report->reads = read_latency(reader);
     report->writes = read_latency(reader);
+    report->threads = read_latency(reader);
 
     for (uint32_t i = 0; i < report->link_count; i++) {
         report->links[i].node = reader_u64(reader);

@@ -421,7 +421,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     stages_tick(core);
     if ((core->filters & FILTER_POISON) != 0) poison_tick(core);
     ping_tick(core);
-    health_tick(core);
+    health_tick(core, router_node_of);
     doctor_tick(core);
     backups_tick(core->backups, core->shard->store, now_ms);
     store_reencrypt(core->shard->store, core->config->compaction_rate, now_ms);

@@ -48,6 +48,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_HISTORY: touches_import(core->shard, message->body); break;
     case BUS_POISON: poison_receive_local(core, message->body); break;
     case BUS_HEALTH: health_receive_local(core, message); break;
+    case BUS_PROBE: health_receive_probe(core, message); break;
     case BUS_RECALL: handoff_end_all(core); break;
     case BUS_REPORT: shard_reports_receive(core, message); break;
     }

@@ -2,6 +2,9 @@
 """Gray failures: the cluster routes around one sick node or link, and doctor names the cause."""
 
 import contextlib
+import ctypes
+import os
+import pathlib
 import random
 import threading
 import time
@@ -17,6 +20,7 @@ from sharding import ShardedCluster
 OPTIONS = {"election_timeout": 3000, "memory_limit": "256mb", "segment_size": "4mb"}
 # The simulator checks the limit of 15 s. On a loaded machine, all nodes are slow at times, which delays a verdict.
 PATIENCE = 40
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
 
 def metric(node, name):
@@ -45,6 +49,22 @@ def repeating(*actions):
         done.set()
         for thread in threads:
             thread.join()
+
+
+def stall_thread(node, name):
+    """Stops the oldest thread of that name for a moment."""
+    tasks = pathlib.Path(f"/proc/{node.process.pid}/task")
+    thread = min(int(path.parent.name) for path in tasks.glob("*/comm") if path.read_text().strip() == name)
+
+    def trace(request):
+        if ctypes.CDLL(None, use_errno=True).ptrace(request, thread, None, None) != 0:
+            raise OSError(ctypes.get_errno(), f"cannot trace {name}")
+    trace(PTRACE_SEIZE)
+    trace(PTRACE_INTERRUPT)
+    os.waitpid(thread, WAIT_ALL)
+    time.sleep(random.uniform(0.5, 0.9))
+    trace(PTRACE_DETACH)
+    time.sleep(0.02)
 
 
 class Case(unittest.TestCase):
@@ -115,6 +135,17 @@ class Cpu(Case):
             self.sick.resume()
             time.sleep(0.02)
         with repeating(throttle):
+            self.finds(cluster, "cpu_starved")
+
+    def test_a_leader_with_a_slow_io_thread_is_avoided(self):
+        cluster = self.start(io_threads=2)
+        with repeating(lambda: stall_thread(self.sick, "kvnode-io")):
+            self.finds(cluster, "cpu_starved")
+
+    def test_a_node_with_a_slow_shard_thread_is_avoided(self):
+        cluster = self.enterContext(ShardedCluster(3, split=[0], **OPTIONS))
+        self.sick, self.others = cluster.leader(), cluster.followers()
+        with repeating(lambda: stall_thread(self.sick, "kvnode-shard-1")):
             self.finds(cluster, "cpu_starved")
 
     def test_a_busy_leader_stays(self):

@@ -145,6 +145,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (what > 0 && what < 9) receive_record(core, what, bytes);
         if (what == 14) receive(core, BUS_CONTROL, bytes);
         if (what == 14) receive(core, BUS_TOPOLOGY, bytes);
+        if (what == 14) receive(core, BUS_PROBE, bytes);
         if (what >= 9 && what < 14) receive(core, types[what % 5], bytes);
         if (what == 15) (void)bus_receive_peer(core, PEER_ID, bytes); /* Either result is valid. */
         fixture_run(&fixture, 2);

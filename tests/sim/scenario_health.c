@@ -1,10 +1,11 @@
 /* scenario_health.c - the cluster routes around one sick node or link, and leaves a healthy one alone. */
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor.h"
-#include "node/monitoring/health.h"
+#include "node/monitoring/health_inner.h"
 #include "node/monitoring/readiness.h"
 #include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
+#include "node/sharding/router/router.h"
 #include "tests/sim/scenario_shard.h"
 
 #define NODES 3u
@@ -188,6 +189,84 @@ TEST(health, a_node_with_a_stuck_shard_thread_is_avoided)
     sim_run_for(sim, RECOVERY_MS);
     expect_avoided(sick, false);
     EXPECT_TRUE(has_finding("thread_stuck", sick));
+    heal_and_end();
+}
+
+/* The threads of shard 1 on @nodes, a bit for each, run only in short bursts. */
+static void throttle(uint32_t nodes, uint32_t ms)
+{
+    for (uint32_t passed_ms = 0; passed_ms < ms; passed_ms += 230) {
+        for (uint32_t i = 0; i < NODES; i++) {
+            if ((nodes >> i & 1) != 0) sim_freeze(sim, sim_core(sim, 1, i)->id, 220);
+        }
+        sim_run_for(sim, 230);
+    }
+}
+
+static void expect_all_good(uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        EXPECT_EQ(health_verdict(sim->nodes[i].core).level, HEALTH_GOOD);
+}
+
+TEST(health, a_node_with_a_slow_shard_thread_is_avoided)
+{
+    for (uint32_t offset = 0; offset < 2; offset++) {
+        const uint32_t sick = (begin(2) + offset) % NODES;
+        throttle(1u << sick, RECOVERY_MS);
+        expect_avoided(sick, false);
+        EXPECT_TRUE(has_finding("cpu_starved", sick));
+        heal_and_end();
+    }
+}
+
+TEST(health, threads_that_are_busy_or_all_slow_are_healthy)
+{
+    const uint32_t busy = begin(2);
+    for (uint32_t i = 0; i < 100; i++) {
+        core_note_busy(sim_core(sim, 1, busy)->core, 220000);
+        throttle(1u << busy, 1);
+    }
+    expect_all_good(NODES);
+    sim_run_for(sim, 5000);
+    for (uint32_t phase = 0; phase < 8; phase++) {
+        throttle((1u << NODES) - 1, WATCH_MS);
+        sim_run_for(sim, RECOVERY_MS + 130 * phase);
+        expect_all_good(NODES);
+    }
+    scenario_end(sim);
+}
+
+TEST(health, a_node_without_a_replica_is_sick_only_if_its_own_route_fails)
+{
+    const uint32_t outsider = NODES;
+    shard_count = 2;
+    sim = scenario_shard_begin(NODES + 1, 1, 1);
+    scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
+    scenario_shard_run(sim, "MOVE 0 1");
+    sim_run_for(sim, RECOVERY_MS);
+    sim->net.cut_shards = 1u << 1;
+    sim_run_for(sim, RECOVERY_MS);
+    sim_net_heal(sim);
+    sim_run_for(sim, RECOVERY_MS);
+    expect_all_good(NODES + 1);
+
+    /* Without a link to the leader, it uses a follower, which then loses its shard. */
+    sim_core(sim, 1, leader())->core->health->transfer_ms = UINT64_MAX;
+    sim_net_block(sim, outsider, leader());
+    sim_net_block(sim, leader(), outsider);
+    sim_run_for(sim, RECOVERY_MS);
+    EXPECT_TRUE(is_ready(outsider));
+    EXPECT_TEXT(sim_ask(sim, outsider, 1000, "SET k 1"), "+OK\r\n");
+    uint32_t relay = 0;
+    while (relay < NODES && sim->nodes[relay].core->peers->self.node_id !=
+                                router_node_of(sim->nodes[outsider].core, 1))
+        relay++;
+    for (uint32_t i = 1; i < NODES; i++)
+        sim->net.link_delay[1][relay][(relay + i) % NODES] = 20 * SIM_SECOND;
+    sim_run_for(sim, RECOVERY_MS);
+    EXPECT_FALSE(is_ready(outsider));
+    EXPECT_EQ(health_verdict(sim->nodes[outsider].core).cause, HEALTH_SHARD_UNREACHABLE);
     heal_and_end();
 }
 

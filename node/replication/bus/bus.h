@@ -35,7 +35,8 @@ enum bus_type {
     BUS_TOPOLOGY,
     BUS_HISTORY,
     BUS_POISON = 15,
-    BUS_HEALTH = 16
+    BUS_HEALTH = 16,
+    BUS_PROBE = 17
 };
 
 struct bus_message {

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "node/server/host/host_net.h"
+#include "node/server/host/host_process.h"
 #include "node/server/host/host_thread.h"
 #include "node/server/host/host_tsan.h"
 #include "node/session/preparse.h"
@@ -315,6 +316,12 @@ static void handle_client_request(struct host_client *client, const struct host_
     }
 }
 
+static void send_echo(struct host_io_thread *thread)
+{
+    host_io_queue_write(&thread->event, (struct host_io_message){.kind = HOST_IO_EVENT_ECHO,
+                                                                 .number = host_process_busy_ns()});
+}
+
 static void on_check(uv_check_t *check)
 {
     struct host_io_thread *thread = check->data;
@@ -325,6 +332,7 @@ static void on_check(uv_check_t *check)
         case HOST_IO_REQUEST_ADOPT: adopt(request.about); break;
         case HOST_IO_REQUEST_FORGET: free_client(request.about); break;
         case HOST_IO_REQUEST_ACK: handle_ack(thread, request.number); break;
+        case HOST_IO_REQUEST_ECHO: send_echo(thread); break;
         case HOST_IO_REQUEST_END: stop_loop(thread); break;
         default: handle_client_request(request.about, &request);
         }

@@ -23,7 +23,7 @@
 /* File descriptors per thread: its wakeup, and libuv's epoll, eventfd, signal pipe and (since 1.45) io_uring. */
 #define HOST_IO_THREAD_FILES 6u
 
-/* Messages to an I/O thread. All but the last two refer to a client returned by host_io_thread_adopt(). */
+/* Messages to an I/O thread. All but the last three refer to a client returned by host_io_thread_adopt(). */
 enum host_io_request {
     HOST_IO_REQUEST_ADOPT,
     HOST_IO_REQUEST_SEND,  /* send the message's bytes */
@@ -37,11 +37,12 @@ enum host_io_request {
     HOST_IO_REQUEST_DROP,   /* close at once; number: 1 resets the connection */
     HOST_IO_REQUEST_FORGET, /* reply to HOST_IO_EVENT_CLOSED; the last message about the client */
     HOST_IO_REQUEST_ACK,    /* number: total bytes of HOST_IO_EVENT_BYTES processed so far */
+    HOST_IO_REQUEST_ECHO,
     HOST_IO_REQUEST_END,
 };
 
-/* Messages from an I/O thread. All but the last refer to the owner of a client. Their number is the total output for
- * that client that the kernel has taken. */
+/* Messages from an I/O thread. All but the last two refer to the owner of a client. Their number is the total output
+ * for that client that the kernel has taken. */
 enum host_io_event {
     HOST_IO_EVENT_BYTES, /* input; note: the commands in it (node/session/preparse.h) */
     HOST_IO_EVENT_WRITTEN,
@@ -50,6 +51,7 @@ enum host_io_event {
     HOST_IO_EVENT_KEPT,   /* HOST_IO_REQUEST_RETURN has failed for lack of a descriptor */
     HOST_IO_EVENT_CLOSED, /* the client is closed; the last message about the client */
     HOST_IO_EVENT_WAITS,  /* a client is not read until HOST_IO_REQUEST_ACK arrives */
+    HOST_IO_EVENT_ECHO,   /* number: the thread's total CPU time in nanoseconds */
 };
 
 struct host_client;

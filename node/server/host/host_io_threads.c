@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 
+#include "node/monitoring/health.h"
 #include "node/server/host/host_connection.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_parallel.h"
@@ -222,6 +223,30 @@ static void handle_event(struct host_io_threads *io_threads, const struct host_i
     }
 }
 
+static COLD void request_echoes(struct host_io_threads *io_threads)
+{
+    for (uint32_t i = 0; i < io_threads->count; i++) {
+        struct host_io_handle *handle = &io_threads->handles[i];
+        if (handle->echo_ns != 0) {
+            health_note_io_delay(io_threads->net->core, (uv_hrtime() - handle->echo_ns) / 1000);
+            continue;
+        }
+        handle->echo_ns = uv_hrtime();
+        host_io_queue_write(&handle->thread.requests,
+                            (struct host_io_message){.kind = HOST_IO_REQUEST_ECHO});
+    }
+}
+
+/* An echo waits for the current iteration, which for thousands of clients may be half of a second's work. */
+static COLD void handle_echo(struct core *core, struct host_io_handle *handle, uint64_t busy_ns)
+{
+    const uint64_t delay_ns = uv_hrtime() - handle->echo_ns;
+    const uint64_t work_ns = (busy_ns - handle->busy_ns) / 2;
+    if (delay_ns > work_ns) health_note_io_delay(core, (delay_ns - work_ns) / 1000);
+    handle->echo_ns = 0;
+    handle->busy_ns = busy_ns;
+}
+
 void host_io_threads_take(struct host_io_threads *io_threads)
 {
     for (struct host_io_handle *handle = io_threads->handles;
@@ -229,10 +254,12 @@ void host_io_threads_take(struct host_io_threads *io_threads)
         host_io_queue_take(&handle->thread.event);
         for (struct host_io_message message; host_io_queue_read(&handle->thread.event, &message);) {
             handle->taken_size += message.bytes.size;
-            if (message.kind == HOST_IO_EVENT_WAITS) {
+            if (message.about != NULL) {
+                handle_event(io_threads, &message);
+            } else if (message.kind == HOST_IO_EVENT_WAITS) {
                 handle->is_waiting = true;
             } else {
-                handle_event(io_threads, &message);
+                handle_echo(io_threads->net->core, handle, message.number);
             }
         }
     }
@@ -268,6 +295,7 @@ void host_io_threads_post(struct host_io_threads *io_threads)
 {
     struct host_net *net = io_threads->net;
     assign_pending(io_threads);
+    if (net->core != NULL && health_take_io_probe(net->core)) request_echoes(io_threads);
     for (enum host_port port_kind = 0;
          host_io_threads_is_behind(io_threads) && port_kind < HOST_PORT_COUNT; port_kind++) {
         if (port_kind != HOST_PORT_LINK) net->listeners[port_kind].budget = 0;

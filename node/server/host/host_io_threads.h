@@ -35,6 +35,8 @@ struct host_io_handle {
     uint32_t client_count;
     uint64_t taken_size; /* input from the thread that has been processed */
     uint64_t acked_size; /* taken_size as last reported to the thread */
+    uint64_t echo_ns;    /* when the pending echo was requested; 0: none is */
+    uint64_t busy_ns;    /* the thread's CPU time at the last echo */
     bool is_waiting;     /* the thread waits for HOST_IO_REQUEST_ACK */
 };
 

@@ -43,6 +43,8 @@ void router_note_local(struct core *core, struct session *session, const struct 
                        uint64_t begin);
 /* True if @database is whole in shard 0, as in a cluster without shards. */
 bool router_is_home(const struct core *core, uint32_t database);
+/* Returns the node whose replica of @shard gets the commands of this node's clients, or 0. */
+uint64_t router_node_of(const struct core *core, uint32_t shard);
 /* True if the large transaction of @session must be uploaded to another shard. */
 bool router_takes_large(struct core *core, const struct session *session);
 

@@ -102,6 +102,12 @@ static NOINLINE uint64_t choose_replica(const struct router *router, uint32_t sh
     return shard_status_address(core, shard).node;
 }
 
+uint64_t router_node_of(const struct core *core, uint32_t shard)
+{
+    const struct router *router = core->sharding->router;
+    return router != NULL ? choose_replica(router, shard) : 0;
+}
+
 uint64_t router_replica(struct router *router, uint64_t shard)
 {
     struct router_replica *replica = &router->replicas[shard];
