@@ -24,6 +24,7 @@ MUTANTS = [
      scenario("slow_reads")),
     ("health: a broken link is ignored", JUDGE, "reached_count > missed_count", "false", UNIT),
     ("health: a sick node stays ready", READINESS, "!readiness_is_sick(core, reason)", "true", scenario("a_node_whose_watchdog")),
+    ("health: a verdict outlasts a rollback", HEALTH, "state->report.level = HEALTH_GOOD;", ";", scenario("a_sick_node_that")),
     ("health: the option does not stop transfers", HEALTH, "HEALTH_IMPAIRED && core->config->avoid_sick_nodes", "HEALTH_IMPAIRED",
      scenario("the_option")),
 

@@ -192,6 +192,9 @@ static void collect_reports(struct core *core, struct health_evidence *evidence)
     for (uint32_t i = 0; i < core->peers->count; i++) {
         const struct peer *peer = &core->peers->list[i];
         struct health_peer *state = health_peer_of(core, peer);
+        /* After a rollback, no further report would end the last verdict. */
+        if (peer->is_connected && !health_is_known_to(core, peer))
+            state->report.level = HEALTH_GOOD;
         state->report_ttl = peer->is_connected && state->report_ttl > 0 ? state->report_ttl - 1 : 0;
         if (state->report_ttl > 0) evidence->reports[evidence->count++] = &state->report;
     }

@@ -455,6 +455,24 @@ TEST(health, a_symptom_that_follows_the_leadership_moves_it_only_once)
     scenario_end(sim);
 }
 
+TEST(health, a_sick_node_that_is_rolled_back_may_lead_again)
+{
+    const uint32_t sick = begin(1);
+    const uint64_t id = sim->nodes[sick].core->peers->self.node_id;
+    struct core *other = sim->nodes[(sick + 1) % NODES].core;
+    delay_reads(sick, HUNG);
+    sim_run_for(sim, RECOVERY_MS);
+    EXPECT_TRUE(health_avoids(other, id));
+
+    struct peer *peer = peers_find(other->peers, id);
+    peer->level = WIRE_LEVEL_FINALIZE - 1;
+    other->health->node->round_ms = 0;
+    health_tick(other, router_node_of);
+    EXPECT_FALSE(health_avoids(other, id));
+    peer->level = other->peers->self_level;
+    heal_and_end();
+}
+
 TEST(health, the_option_leaves_only_the_finding)
 {
     const uint32_t sick = begin(1);
