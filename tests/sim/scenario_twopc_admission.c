@@ -57,9 +57,19 @@ TEST(twopc_admission, coordinator_that_copies_its_arguments_admits_no_participan
     scenario_end(sim);
 }
 
+/* With several nodes, the leadership may move to a replica that still has room for deletes. */
+static struct sim *begin_with_one_node(uint64_t seed)
+{
+    struct sim *sim = scenario_shard_begin(1, SHARD_COUNT, seed);
+    scenario_shard_run(sim, "SPLIT 0");
+    EXPECT_TRUE(check_owner_has(&sim->shards[COORDINATOR], "c"));
+    EXPECT_TRUE(check_owner_has(&sim->shards[PARTICIPANT], "p"));
+    return sim;
+}
+
 TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelated_full_shard)
 {
-    struct sim *sim = begin(60);
+    struct sim *sim = begin_with_one_node(60);
     struct sim_session *client = scenario_connect(sim, 0);
     fill_disks(sim, BYSTANDER, 'b');
 
@@ -71,16 +81,6 @@ TEST(twopc_admission, invalid_command_does_not_send_a_transaction_to_an_unrelate
         if (!starts_with(reply, "-ERR")) fail_msg("%s: %s", requests[i], reply);
     }
     end_with_space(sim, BYSTANDER);
-}
-
-/* With several nodes, the leadership may move to a replica that still has room for deletes. */
-static struct sim *begin_with_one_node(uint64_t seed)
-{
-    struct sim *sim = scenario_shard_begin(1, SHARD_COUNT, seed);
-    scenario_shard_run(sim, "SPLIT 0");
-    EXPECT_TRUE(check_owner_has(&sim->shards[COORDINATOR], "c"));
-    EXPECT_TRUE(check_owner_has(&sim->shards[PARTICIPANT], "p"));
-    return sim;
 }
 
 TEST(twopc_admission, full_shard_returns_a_group_read_of_a_stream_that_it_does_not_own)
