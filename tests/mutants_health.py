@@ -38,6 +38,7 @@ MUTANTS = [
     ("health, overreaction: a slow link is blamed at once", JUDGE, "return ATTRIBUTE_ROUNDS;", "return CONFIRM_ROUNDS;", UNIT),
     ("health, overreaction: a lost quorum makes nodes sick", JUDGE, "evidence->failing & health_judge_served_elsewhere(evidence)",
      "evidence->failing", scenario("a_shard_without_a_quorum")),
+    ("health, overreaction: a flapping quorum counts", HEALTH, "evidence->failing &= ~unstable;", ";", scenario("a_quorum_that")),
     ("health, overreaction: a failed probe is blamed at once", JUDGE, "return REPROBE_ROUNDS;", "return CONFIRM_ROUNDS;", UNIT),
     ("health, overreaction: all nodes may withdraw", HEALTH, " || !node->may_withdraw", "", scenario("nothing_moves")),
     ("health, overreaction: most slow nodes may withdraw", JUDGE, "2 * usable_count >= evidence->count", "usable_count > 0", UNIT),

@@ -83,6 +83,7 @@ enum err health_receive(struct core *core, const struct wire_frame *frame)
     struct health_report report;
     if (!health_report_decode(&reader, &report)) return ERR_CORRUPT;
     struct health_peer *state = health_peer_of(core, peer);
+    core->health->node->lost |= state->report.served & ~report.served;
     state->report = report;
     state->report.node = frame->from;
     state->report_ttl = REPORT_ROUNDS;
@@ -200,6 +201,23 @@ static void collect_reports(struct core *core, struct health_evidence *evidence)
     }
 }
 
+/* While a quorum comes and goes, the probes of one node may fail several times in a row by chance. Each sign of
+ * that restarts the count, but does not end a verdict. */
+static void excuse_unstable_shards(struct core *core, struct health_evidence *evidence)
+{
+    struct health_node *node = core->health->node;
+    uint64_t unstable = node->lost;
+    node->lost = 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        const uint64_t leader = id == 0 ? replica_leader(core->shard->replica)
+                                        : shard_status_leader(core, id);
+        if (leader == 0 || leader == node->leaders[id]) continue;
+        node->leaders[id] = leader;
+        unstable |= UINT64_C(1) << id;
+    }
+    if (node->state.verdict.cause != HEALTH_SHARD_UNREACHABLE) evidence->failing &= ~unstable;
+}
+
 /* Counts the recent exits since the last clean shutdown, until this run has proved stable. */
 static uint32_t count_exits(const struct core *core, bool only_crashes)
 {
@@ -277,6 +295,7 @@ static void run_round(struct core *core, health_router *router)
     collect_main_thread(core->health, &evidence);
     collect_reports(core, &evidence);
     health_route_round(core, router, &evidence);
+    excuse_unstable_shards(core, &evidence);
     node->is_io_probe_due = true;
 
     const bool is_missed = (health_judge_served_elsewhere(&evidence) & ~node->report.served & 1) !=

@@ -67,6 +67,8 @@ struct health_node {
     struct health_peer peers[PEERS_MAX]; /* Indexed like core.peers. */
     struct health_result results[SHARDS_MAX];
     uint32_t result_ages[SHARDS_MAX];
+    uint64_t leaders[SHARDS_MAX]; /* The last known ones. */
+    uint64_t lost; /* Shards whose probe has begun to fail on another node in this round. */
     struct health_route routes[SHARDS_MAX];
     uint64_t longest_wait_us, io_delay_us; /* Of this round. */
     struct health_series work, cpu_waits, io_delays;

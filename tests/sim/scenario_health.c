@@ -348,6 +348,23 @@ TEST(health, a_shard_without_a_quorum_makes_no_node_unready)
     scenario_end(sim);
 }
 
+TEST(health, a_quorum_that_comes_and_goes_makes_no_node_sick)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        (void)begin(shards);
+        for (uint32_t round = 0; round < 100; round++) {
+            for (uint32_t i = 0; i < NODES; i++)
+                sim_core(sim, shards - 1, i)->disk.stalled_until = sim->now + 1500 * SIM_MS;
+            (void)sim_ask(sim, 0, 10, "SET k 1");
+            sim_run_for(sim, 1500);
+            EXPECT_TEXT(scenario_ask(sim, NOBODY, "SET k 2"), "+OK\r\n");
+            for (uint32_t i = 0; i < NODES; i++)
+                EXPECT_LT(health_verdict(sim->nodes[i].core).level, HEALTH_SICK);
+        }
+        heal_and_end();
+    }
+}
+
 /* Of five nodes, the first two are a quorum of shard 1, but not of shards 0 and 2. */
 static void lose_shard_0(const char *first_move, const char *second_move)
 {
