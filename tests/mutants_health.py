@@ -25,6 +25,7 @@ MUTANTS = [
     ("health: a broken link is ignored", JUDGE, "reached_count > missed_count", "false", UNIT),
     ("health: a sick node stays ready", READINESS, "!readiness_is_sick(core, reason)", "true", scenario("a_node_whose_watchdog")),
     ("health: a verdict outlasts a rollback", HEALTH, "state->report.level = HEALTH_GOOD;", ";", scenario("a_sick_node_that")),
+    ("health: loss on a quiet link restores readiness", JUDGE, " || has_spikes_on_most_links(evidence)", "", UNIT),
     ("health: the option does not stop transfers", HEALTH, "HEALTH_IMPAIRED && core->config->avoid_sick_nodes", "HEALTH_IMPAIRED",
      scenario("the_option")),
 

@@ -114,6 +114,21 @@ static uint32_t slow_links_of(const struct health_evidence *evidence, uint32_t a
     return slow;
 }
 
+/* On a quiet link, packet loss may delay too few echoes to be sustained. */
+static bool has_spikes_on_most_links(const struct health_evidence *evidence)
+{
+    const uint64_t other_us = delay_among_others(evidence, 0);
+    uint32_t count = 0;
+    for (uint32_t i = 1; i < evidence->count; i++) {
+        const struct health_report *self = evidence->reports[0];
+        const struct health_report *peer = evidence->reports[i];
+        const uint64_t us = minus(delay_between(self, peer).peak_us,
+                                  (uint64_t)self->work_us + peer->work_us);
+        count += us >= DELAY_US_MIN && us / FACTOR > other_us;
+    }
+    return 2 * count >= evidence->count;
+}
+
 /* A slow link is the fault of the end that has more of them, or else of both. */
 static struct health_verdict judge_slow_links(const struct health_evidence *evidence)
 {
@@ -128,7 +143,7 @@ static struct health_verdict judge_slow_links(const struct health_evidence *evid
             .subject = evidence->reports[i]->node,
             .own_us = delay_between(evidence->reports[0], evidence->reports[i]).sustained_us,
             .other_us = delay_among_others(evidence, 0)};
-        if (2 * (uint32_t)count >= evidence->count) {
+        if (2 * (uint32_t)count >= evidence->count || has_spikes_on_most_links(evidence)) {
             verdict.level = HEALTH_SICK;
             verdict.cause = HEALTH_NETWORK_SLOW;
         }

@@ -170,6 +170,10 @@ TEST(health_judge, a_sick_node_is_not_ready_as_soon_as_one_link_recovers)
     delay_echoes_to(0, 50000);
     for (uint32_t round = 0; round < 10; round++) health_judge_advance(&state, &evidence);
     link_of(1, 0)->round_trip = latency(USUAL_US);
+    link_of(1, 0)->round_trip.peak_us = 50000;
+    for (uint32_t i = 0; i < 3; i++) EXPECT_EQ(level_of(i), i == 0 ? HEALTH_SICK : HEALTH_GOOD);
+    EXPECT_EQ(rounds_until(HEALTH_IMPAIRED, &state, &evidence), 100);
+    link_of(1, 0)->round_trip.peak_us = USUAL_US;
     EXPECT_EQ(rounds_until(HEALTH_IMPAIRED, &state, &evidence), HEALTH_HOLD_ROUNDS + 1);
 }
 
