@@ -115,8 +115,9 @@ uint64_t readgate_deadline(const struct readgate *gate)
 
 void readgate_encode(uint64_t term, uint64_t round, struct buf *out)
 {
-    buf_u64(out, term);
-    buf_u64(out, round);
+    uint8_t *at = buf_extend(out, 16);
+    put_u64(at, term);
+    put_u64(at + 8, round);
 }
 
 void readgate_encode_result(uint64_t term, uint64_t round, bool is_ok, struct buf *out)

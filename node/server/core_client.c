@@ -677,6 +677,12 @@ static void drop_stale_uploads(struct core *core)
     }
 }
 
+static bool holds_no_request(const struct session *session)
+{
+    return session->request_counted + session->backlog_size + session_input(session) == 0 &&
+           !session->paused && !session_awaits_replies(session);
+}
+
 void core_tick_clients(struct core *core)
 {
     const bool is_led = shard_ready(core->shard) || leader_peer(core) != NULL;
@@ -688,7 +694,7 @@ void core_tick_clients(struct core *core)
     }
     LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, session)) trimmed++;
-        regulate(core, session);
+        if (!holds_no_request(session)) regulate(core, session);
         /* A client whose commands bypass this core may have become a worker. */
         if (session_is_routing(session) && session->route->is_pipe)
             (void)workers_include(&core->relay->workers, session);
