@@ -254,6 +254,13 @@ MUTANTS = [
         ["test_conversion vector_tables_that_exceed"],
     ),
     (
+        "queries: a locked key causes one read index after another",
+        "node/commands/ranges/query.c",
+        "head->next_wait == WAIT_ROUTING",
+        "query->kind == QUERY_HISTORY",
+        ["scenarios waits.query_of_a_locked_key"],
+    ),
+    (
         "search: a flushed index counts as new",
         "node/search/indexer.c",
         "index->is_flushed = true;",

@@ -2,6 +2,7 @@
 #include "node/runtime/counters.h"
 #include "node/session/sessions.h"
 #include "tests/sim/scenario_twopc.h"
+#include "node/replication/readindex.h"
 
 #define BOTH "EVAL \"redis.call('incr', 'c') return redis.call('incr', 'p')\" 2 c p"
 
@@ -102,5 +103,26 @@ TEST(waits, blocked_client_has_no_deadline_and_is_no_finding)
         EXPECT_TEXT(scenario_call(admin, "RPUSH {c}list x"), ":1\r\n");
         EXPECT_EQ(receive(client)[0], '*');
     }
+    scenario_end(sim);
+}
+
+/* With a lease, each new read index is confirmed at once, so the node would spin. */
+TEST(waits, query_of_a_locked_key_requests_no_further_read_index)
+{
+    struct sim *sim = begin(4);
+    struct sim_session *holder = scenario_connect(sim, 0);
+    struct sim_session *client = scenario_connect(sim, PARTICIPANT);
+    const struct readindex *reads = sim_core(sim, PARTICIPANT, PARTICIPANT)->core->readindex;
+    for (uint32_t node = 0; node < sim->node_count; node++)
+        sim_core(sim, COORDINATOR, node)->disk.stalled_until = sim->now + 700 * SIM_MS;
+    sim_session_send(holder, "MSET c 1 p 1");
+    sim_run_for(sim, 100);
+
+    const uint64_t round_count = reads->round_count;
+    sim_session_send(client, "KV.HISTORY p");
+    EXPECT_TEXT(sim_session_receive(client, 400), "");
+    EXPECT_LT(reads->round_count - round_count, 10);
+    EXPECT_TEXT(receive(holder), OK_REPLY);
+    EXPECT_EQ(receive(client)[0], '*');
     scenario_end(sim);
 }

@@ -113,7 +113,9 @@ static enum query_result use_token(struct query *query, struct eval *eval)
 /* The query starts over only afterwards. Otherwise each confirmation of a read index would trigger the next attempt. */
 static enum query_result wait_for_intents(struct query *query, struct eval *eval)
 {
-    if (eval->session->head.task.is_long) return QUERY_MORE; /* It goes to the leader instead. */
+    /* It goes to the leader or to another shard instead. */
+    const struct head *head = &eval->session->head;
+    if (head->task.is_long || head->next_wait == WAIT_ROUTING) return QUERY_MORE;
     eval->waits = false;
     query->has_awaited_intents = true;
     query->database = eval->database;
@@ -147,7 +149,7 @@ static enum query_result choose_revision(struct query *query, struct eval *eval)
     if (query->kind != QUERY_KEYS &&
         !(query->kind == QUERY_RANGE ? ownership_require_database(eval)
                                      : ownership_require_key(eval, key)))
-        return eval->waits ? QUERY_MORE : QUERY_DONE;
+        return eval->waits ? wait_for_intents(query, eval) : QUERY_DONE;
     const struct slice range[] = {key, buf_slice(&query->to)};
     if (!query->options.has_at &&
         !ownership_await_intents(eval, query->kind != QUERY_KEYS ? range : NULL))
