@@ -14,11 +14,13 @@ NOINLINE void wait_state_record(struct session *session)
     head->next_wait = WAIT_NONE;
 }
 
-/* Changes when a command is answered, but not when another is pipelined behind it. */
+/* Changes when a command is answered, but not when it is executed or returned, or another is pipelined behind it. */
 static uint64_t progress_of(const struct session *session)
 {
-    return session_has_queued_reply(session) ? session->released
-                                             : ~session_completed_count(session);
+    /* A held entry may stand for any number of replies and messages. */
+    if (session_has_queued_reply(session) && session_entry_count(session) > session->wait_count)
+        return ~session->released;
+    return session_completed_count(session) - session->returned_count - session->wait_count;
 }
 
 /* A command keeps its age from one delay to the next, so that one which restarts forever is seen to starve. */

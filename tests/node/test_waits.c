@@ -70,3 +70,23 @@ TEST(waits, report_ends_with_its_command_or_its_sender)
     buf_close(&report);
     session_free(session);
 }
+
+TEST(waits, command_keeps_its_age_until_it_is_answered)
+{
+    struct session *session = session_create(SESSION_CLIENT, 1, NULL, 0);
+    (void)pending_push(&session->forward.queue, slice_text("INCR k"));
+    session->command_count++;
+    wait_state_sample(session, WAIT_FORWARDED, 1000, 50);
+
+    /* This node becomes the leader, and takes the command back. */
+    pending_pop(&session->forward.queue);
+    session->returned_count++;
+    EXPECT_EQ(wait_state_age_ms(session, WAIT_LOCK, 3000), 2000);
+    session->command_count++;
+    session_add_wait(session, (struct session_wait){.batch = 1});
+    EXPECT_EQ(wait_state_age_ms(session, WAIT_COMMIT, 4000), 3000);
+
+    (void)session_release(session, 1, 0);
+    EXPECT_EQ(wait_state_age_ms(session, WAIT_LOCK, 4000), 0);
+    session_free(session);
+}
