@@ -132,6 +132,18 @@ class Poison(Case):
         victim = self.expect_one_victim(cluster, cluster.followers()[0], read("greedy"))
         wait_log(victim, "identical requests are blocked")
 
+    def test_a_script_that_crashes_its_node_or_gets_it_killed_is_blocked(self):
+        cluster = self.start(Cluster(3, park=30_000))
+        script = "for i = 1, ARGV[1] do end return redis.call(unpack(ARGV, 2))"
+        cluster.leader().call("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('run', function(_, ARGV) {script} end)")
+        for request in (("EVAL", script, 0, 0, *read("greedy")),
+                        ("EVAL", script, 0, 3_000_000, *read("greedy")),  # In a later slice.
+                        ("FCALL", "run", 0, 0, *read("segfault"))):
+            cluster.wait_connected()
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            self.assertRegex(outcome(follower, request), "UNCERTAIN|CRASHED")
+            self.assertIs(leader, self.expect_one_victim(cluster, follower, request))
+
     def test_an_endless_read_hangs_one_node_and_a_slow_one_is_not_blocked(self):
         cluster = self.start(Cluster(3, park=30_000, election_timeout=3000))
         cluster.wait_connected()

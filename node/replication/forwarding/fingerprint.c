@@ -93,10 +93,15 @@ struct fingerprint_request fingerprint_serving(const struct core *core)
 
 /* The blame can be wrong, for example after memory corruption. So it spares what operators need to end a block, what
  * the cluster needs itself, and passwords, which a hash would expose to guessing. */
-static bool may_block(const struct command *command)
+static bool may_block(struct fingerprint_request request)
 {
+    const struct command *command = request.command;
     if (traits_has(command, TRAIT_SHARD_PART)) return true;
     if ((command->flags & CMD_INTERNAL) != 0 || command->kind == COMMAND_ACL_CHANGE) return false;
+    /* Scripts have SECRETS_NESTED, but cannot call a command that accepts a password. */
+    if (command->kind == COMMAND_SCRIPT) return true;
+    if (traits_has(command, TRAIT_MANAGES_SCRIPTS))
+        return request.count > 1 && !slice_equal_fold(request.args[1], "kill");
     if (traits_has(command, TRAIT_OPERATOR) || command->secrets != 0) return false;
     return (command->flags & CMD_LOCAL) == 0 || command->open == OPEN_BY_RULE;
 }
@@ -108,7 +113,7 @@ bool fingerprint_culprit(const struct core *core, struct fingerprint *fingerprin
     /* A transaction or a batch may be composed differently when it is retried. A script is not. */
     if (part != NULL && (request.command == NULL || request.command->kind != COMMAND_SCRIPT))
         request = (struct fingerprint_request){part->command, part->args, part->count};
-    if (request.command == NULL || !may_block(request.command)) return false;
+    if (request.command == NULL || !may_block(request)) return false;
 
     *fingerprint = fingerprint_of(request);
     return true;
