@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_redact.h"
 #include "client/kvctl/ctl_util.h"
@@ -26,6 +27,33 @@ static const struct section {
     {"shards", {"KV.SHARD", "LIST"}, ctl_redact_shards},
 };
 
+static enum ctl_exit report_no_members(struct ctl *ctl, const struct ctl_doctor *doctor)
+{
+    for (uint32_t i = 0; i < doctor->probe_count; i++) {
+        const struct ctl_doctor_probe *probe = &doctor->visits[i];
+        if (probe->outcome == CTL_DOCTOR_DENIED)
+            return ctl_complain(ctl, CTL_REFUSED, kv_err_name(KV_ERR_FAILED),
+                                "no node accepts kvctl: %s%s", probe->why,
+                                ctl_access_hint(probe->why));
+    }
+    return ctl_complain(ctl, CTL_NO_ANSWER, "unreachable",
+                        "no node answers (%s); each node's log has its crash reports",
+                        doctor->visits[0].why);
+}
+
+/* Prints why @member has no answer, with @advice if it may be down. */
+static enum ctl_exit report_missing(const struct ctl *ctl, const struct ctl_doctor_member *member,
+                                    const char *advice)
+{
+    if (member->attempt != NULL && member->attempt->outcome == CTL_DOCTOR_DENIED) {
+        ctl_note(ctl, &(struct ctl_progress){0}, "%s rejects kvctl: %s", member->row.name,
+                 member->attempt->why);
+        return CTL_REFUSED;
+    }
+    ctl_note(ctl, &(struct ctl_progress){0}, "%s does not answer: %s", member->row.name, advice);
+    return CTL_NO_ANSWER;
+}
+
 /* Finds the members as doctor does, which needs no leader, and runs @action on them. */
 static enum ctl_exit with_members(struct ctl *ctl, const struct ctl_args *args,
                                   enum ctl_exit (*action)(struct ctl *ctl,
@@ -34,13 +62,7 @@ static enum ctl_exit with_members(struct ctl *ctl, const struct ctl_args *args,
 {
     struct ctl_doctor *doctor = mem_zero(sizeof *doctor);
     enum ctl_exit exit = ctl_doctor_ask(ctl, doctor);
-    if (exit == CTL_DONE && doctor->member_count == 0) {
-        const struct ctl_doctor_probe *first = &doctor->visits[0];
-        exit = ctl_complain(ctl, first->outcome == CTL_DOCTOR_DENIED ? CTL_REFUSED : CTL_NO_ANSWER,
-                            "unreachable",
-                            "no node answers (%s: %s); each node's log has its crash reports",
-                            first->address, first->why);
-    }
+    if (exit == CTL_DONE && doctor->member_count == 0) exit = report_no_members(ctl, doctor);
     if (exit == CTL_DONE) exit = action(ctl, args, doctor);
     ctl_doctor_close(doctor);
     mem_free(doctor);
@@ -49,13 +71,14 @@ static enum ctl_exit with_members(struct ctl *ctl, const struct ctl_args *args,
 
 /* ---- the bundle ------------------------------------------------------------------------------- */
 
-static json_t *collect_member(const struct ctl *ctl, const struct ctl_doctor_member *member)
+/* Sets @exit if anything is missing. */
+static json_t *collect_member(const struct ctl *ctl, const struct ctl_doctor_member *member,
+                              enum ctl_exit *exit)
 {
     json_t *node = json_pack("{s:s, s:b, s:b}", "name", member->row.name, "voter",
                              member->row.is_voter, "reachable", member->answer != NULL);
     if (member->answer == NULL) {
-        ctl_note(ctl, &(struct ctl_progress){0},
-                 "%s does not answer: look for a crash report in its log", member->row.name);
+        *exit = report_missing(ctl, member, "look for a crash report in its log");
         return node;
     }
     for (size_t i = 0; i < sizeof sections / sizeof sections[0]; i++) {
@@ -70,9 +93,12 @@ static json_t *collect_member(const struct ctl *ctl, const struct ctl_doctor_mem
         const enum kv_err err = kv_command(member->answer->kv, KV_READ, words, count, &reply);
         json_object_set_new(node, section->name,
                             err == KV_OK ? section->redact(reply) : json_null());
-        if (err != KV_OK)
-            ctl_note(ctl, &(struct ctl_progress){0}, "%s: '%s' is left out: %s", member->row.name,
-                     section->name, kv_message(member->answer->kv));
+        if (err == KV_OK) continue;
+        /* An older release has nothing to collect for a command that it lacks. */
+        if (strstr(kv_message(member->answer->kv), "unknown command") == NULL)
+            *exit = ctl_exit_of(err);
+        ctl_note(ctl, &(struct ctl_progress){0}, "%s: '%s' is left out: %s", member->row.name,
+                 section->name, kv_message(member->answer->kv));
     }
     return node;
 }
@@ -95,9 +121,10 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
                                   const struct ctl_doctor *doctor)
 {
     const char *path = args->words[0].data;
+    enum ctl_exit exit = CTL_DONE;
     json_t *nodes = json_array();
     for (uint32_t i = 0; i < doctor->member_count; i++)
-        json_array_append_new(nodes, collect_member(ctl, &doctor->members[i]));
+        json_array_append_new(nodes, collect_member(ctl, &doctor->members[i], &exit));
     json_t *bundle = json_pack("{s:I, s:s, s:s, s:o}", "time_ms", (json_int_t)ctl_wall_ms(),
                                "kvctl_version", KV_VERSION, "kvctl_commit", version_commit, "nodes",
                                nodes);
@@ -106,6 +133,11 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
     if (code != 0)
         return ctl_complain(ctl, CTL_REFUSED, "file", "cannot write %s: %s; choose another file",
                             path, strerror(code));
+    if (exit != CTL_DONE)
+        return ctl_complain(ctl, exit, "incomplete",
+                            "wrote %s, but it is incomplete: a full bundle needs every member and "
+                            "an administrator's permissions",
+                            path);
 
     if (ctl->json) {
         ctl_json_begin();
@@ -128,16 +160,14 @@ enum ctl_exit ctl_debug_bundle(struct ctl *ctl, const struct ctl_args *args)
 static enum ctl_exit unblock(struct ctl *ctl, const struct ctl_args *args,
                              const struct ctl_doctor *doctor)
 {
-    const enum ctl_exit exit = ctl_confirm(
-        ctl, args->options[CTL_YES].data != NULL,
-        "A blocked request may crash another node. Unblock all?");
+    enum ctl_exit exit = ctl_confirm(ctl, args->options[CTL_YES].data != NULL,
+                                     "A blocked request may crash another node. Unblock all?");
     if (exit != CTL_DONE) return exit;
 
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_member *member = &doctor->members[i];
         if (member->answer == NULL) {
-            ctl_note(ctl, &(struct ctl_progress){0},
-                     "%s does not answer: repeat this once it is back", member->row.name);
+            exit = report_missing(ctl, member, "repeat this once it is back");
             continue;
         }
         struct kv *kv = member->answer->kv;
@@ -147,6 +177,10 @@ static enum ctl_exit unblock(struct ctl *ctl, const struct ctl_args *args,
         return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err), "%s: %s", member->row.name,
                             kv_message(kv));
     }
+    if (exit != CTL_DONE)
+        return ctl_complain(ctl, exit, "incomplete",
+                            "requests are unblocked only on the members that answered");
+
     if (ctl->json) {
         ctl_json_begin();
         ctl_json_bool("ok", true);

@@ -12,6 +12,9 @@ static const char harmless_fields[] =
     "zone_tolerance flashkv_git_sha1 redis_mode os socket_io disk_io maxmemory_policy raft_role "
     "raft_leader maxmemory-policy reads pipeline-order ttl-downtime data-layout client-scope hnsw "
     "log-level log-format notify-keyspace-events";
+/* Names and paths that an operator chooses. They may look like numbers or switches. */
+static const char private_fields[] = "zone availability-zone availability_zone sentinel-master "
+                                     "data dir audit config config_file aclfile unixsocket";
 static const char switches[] = "yes no on off auto";
 /* A script can make up other codes. */
 static const char error_codes[] = "ERR WRONGTYPE CLUSTERDOWN UNCERTAIN TRYAGAIN OOM NOSPACE TOOBIG "
@@ -128,6 +131,7 @@ json_t *ctl_redact_info(const struct kv_reply *reply)
         (void)cut(&code, '_'); /* The prefix. */
         if (value.size == 0 || (contains(name, ERROR_PREFIX) && !lists(error_codes, code)))
             continue;
+        if (lists(private_fields, name)) continue;
         if (are_quantities(value) || lists(harmless_fields, name))
             set(object, name, string_if(true, value));
     }
@@ -144,9 +148,10 @@ json_t *ctl_redact_options(const struct kv_reply *reply)
         const bool is_secret = config_is_secret(name) || contains(name, "pass") ||
                                contains(name, "token") || contains(name, "user") ||
                                lists("masterauth primaryauth", name);
+        const bool is_private = lists(private_fields, name) || contains(name, "-file");
         const bool is_plain = is_quantity(value) || lists(switches, value) ||
                               lists(harmless_fields, name);
-        set(object, name, string_if(is_plain && !is_secret, value));
+        set(object, name, string_if(is_plain && !is_secret && !is_private, value));
     }
     return object;
 }

@@ -232,7 +232,8 @@ class Watchdog(Case):
 
 class Bundle(Case):
     def test_it_has_the_crash_but_nothing_private_even_without_a_quorum(self):
-        cluster = self.start(Cluster(3, cluster_token="918273645546", http_password="918273645546", slowlog_log_slower_than=0))
+        cluster = self.start(Cluster(3, cluster_token="918273645546", http_password="918273645546", slowlog_log_slower_than=0,
+                                     zone="918273645546", sentinel_master="918273645546"))
         node = cluster.leader()
         outcome(node, read("segfault"))
         restart(node)
@@ -242,9 +243,9 @@ class Bundle(Case):
                 ["EVAL", "return redis.error_reply('PRIVATE error')", 0])
         self.finds(cluster, "crashed")
 
-        for reachable in 3, 1:
+        for reachable, code in (3, 0), (1, 3):
             path = Path(cluster.directory, f"bundle{reachable}.json")
-            self.assertEqual(0, cluster.kvctl("debug", "bundle", path, nodes=[node], timeout=60).returncode)
+            self.assertEqual(code, cluster.kvctl("debug", "bundle", path, nodes=[node], timeout=60).returncode)
             self.assertEqual([], re.findall(r"(?i).*(?:private|918273645546|127\.0\.0\.1|/data).*", path.read_text()))
             nodes = {row["name"]: row for row in json.loads(path.read_text())["nodes"]}
             self.assertEqual(reachable, sum(row["reachable"] for row in nodes.values()))
@@ -256,6 +257,22 @@ class Bundle(Case):
             self.assertIn("File exists", cluster.kvctl("debug", "bundle", path, timeout=60).stderr)
             for other in set(cluster.nodes) - {node}:
                 other.kill()
+
+    def test_a_denied_or_partial_job_fails_with_its_reason(self):
+        cluster = self.start(Cluster(3))
+        cluster.leader().call("ACL", "SETUSER", "app", "on", ">password", "+@all", "-kv.disk")
+        wait_until("all nodes have the user", lambda: all(b"app" in node.call("ACL", "USERS") for node in cluster.nodes))
+        path = Path(cluster.directory, "bundle.json")
+        result = cluster.kvctl("--user", "app", "--pass", "password", "debug", "bundle", path)
+        self.assertEqual(1, result.returncode)
+        self.assertRegex(result.stderr, "(?s)'disk' is left out: NOPERM.*incomplete")
+        self.assertTrue(json.loads(path.read_text())["nodes"][0]["info"])
+
+        cluster.nodes[0].kill()
+        result = cluster.kvctl("--user", "app", "--pass", "wrong", "debug", "bundle", path)
+        self.assertEqual(1, result.returncode)
+        self.assertIn("no node accepts kvctl: WRONGPASS", result.stderr)
+        self.assertEqual(3, cluster.kvctl("debug", "unblock", "--yes").returncode)
 
 
 if __name__ == "__main__":
