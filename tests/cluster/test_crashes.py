@@ -88,8 +88,17 @@ class Reports(Case):
             self.assertFalse([path for path in Path(node.data).glob("exits*") if b"SIGBUS" in path.read_bytes()])
             restart(node)
         self.assertEqual([b"unreported", b"crash"], [record[b"kind"] for record in exits(node)])
+        self.assertEqual(exits(node)[0][b"restart_ms"], exits(node)[0][b"time_ms"])
         self.assertRegex(exits(node)[1][b"report"], b"^SIGBUS.*from another process")
         self.assertEqual(1, node.log().count("the last run crashed"))
+
+    def test_a_user_may_read_the_history_without_the_permission_to_unblock(self):
+        (node,) = self.start(Cluster(1)).nodes
+        node.call("ACL", "SETUSER", "reader", "on", ">password", "+kv.crashes", "-kv.crashes|unblock")
+        outcome(node, read("segfault"))
+        restart(node)
+        self.assertRegex(outcome(node, ["AUTH", "reader", "password"], ["KV.CRASHES"], ["KV.CRASHES", "UNBLOCK"]), "SIGSEGV.*NOPERM")
+        self.assertIn("CRASHED", outcome(node, read("segfault")))
 
     def test_the_golden_history_is_read(self):
         (node,) = self.start(Cluster(1, encryption_key_file=None)).nodes

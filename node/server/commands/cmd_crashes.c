@@ -1,5 +1,6 @@
 /* cmd_crashes.c - KV.CRASHES: this node's unclean exits, and the end of the blocks that crashes have caused. */
 #include "node/commands/data/cmd_search.h"
+#include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
 #include "node/replication/forwarding/poison.h"
 #include "node/runtime/context.h"
@@ -27,10 +28,13 @@ void cmd_kv_crashes(struct eval *eval)
 {
     if (eval->count == 1) {
         put_exits(eval);
-    } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "unblock")) {
-        poison_clear(eval->core);
-        eval_ok(eval);
     } else {
-        eval_syntax_error(eval);
+        subcommand_run(eval);
     }
+}
+
+void cmd_crashes_unblock(struct eval *eval)
+{
+    poison_clear(eval->core);
+    eval_ok(eval);
 }
