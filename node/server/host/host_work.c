@@ -6,20 +6,22 @@
 #include "storage/base/check.h"
 
 static _Thread_local uint32_t pending_count;
-/* Keeps a new thread from signalling a handle that is not initialized yet. */
-static pthread_mutex_t starting = PTHREAD_MUTEX_INITIALIZER;
+/* Keeps a thread from signalling a handle that is not initialized yet, or is being closed. */
+static pthread_mutex_t handles = PTHREAD_MUTEX_INITIALIZER;
 
 static void thread_main(void *argument)
 {
     struct host_work *work = argument;
-    (void)pthread_mutex_lock(&starting);
-    (void)pthread_mutex_unlock(&starting);
+    (void)pthread_mutex_lock(&handles);
+    (void)pthread_mutex_unlock(&handles);
 
     host_watchdog_set(HOST_OPTIONAL);
     work->run(work->context);
+    (void)pthread_mutex_lock(&handles);
     work->has_run = true;
     CHECK(sem_post(&work->ended) == 0);
     CHECK(uv_async_send(&work->async) == 0);
+    (void)pthread_mutex_unlock(&handles);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -33,8 +35,9 @@ static void on_closed(uv_handle_t *handle)
 static void on_ended(uv_async_t *async)
 {
     struct host_work *work = async->data;
-    CHECK(uv_thread_join(&work->thread) == 0);
+    (void)pthread_mutex_lock(&handles);
     CHECK(sem_destroy(&work->ended) == 0);
+    (void)pthread_mutex_unlock(&handles);
     uv_close((uv_handle_t *)async, on_closed);
 }
 
@@ -43,9 +46,10 @@ bool host_work_start(struct host_work *work, uv_loop_t *loop)
     CHECK(!work->is_pending);
     if (pending_count == HOST_WORK_MAX) return false;
 
-    (void)pthread_mutex_lock(&starting);
+    (void)pthread_mutex_lock(&handles);
     if (host_thread_create(&work->thread, work->name, HOST_THREAD_STACK_SIZE, thread_main, work) ==
         0) {
+        CHECK(pthread_detach(work->thread) == 0); /* A node that stops does not wait for it. */
         CHECK(sem_init(&work->ended, 0, 0) == 0);
         CHECK(uv_async_init(loop, &work->async, on_ended) == 0);
         work->async.data = work;
@@ -53,7 +57,7 @@ bool host_work_start(struct host_work *work, uv_loop_t *loop)
         work->is_pending = true;
         pending_count++;
     }
-    (void)pthread_mutex_unlock(&starting);
+    (void)pthread_mutex_unlock(&handles);
     return work->is_pending;
 }
 
