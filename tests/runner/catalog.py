@@ -292,7 +292,8 @@ def jepsen(options: Options) -> Iterator[tuple[str, Step]]:
                              "--seed", str(seed), *words.split())
     yield "jepsen-unit", step(Kind.BUSY, "jepsen-unit", 600, "", STEPS, "jepsen_unit")
 
-    for number, (name, flags) in enumerate({"plain": [], "shards": ["--shards"]}.items()):
+    layouts: dict[str, list[str]] = {"plain": [], "shards": ["--shards"]}
+    for number, (name, flags) in enumerate(layouts.items()):
         seed = (options.seed if options.is_random else 1) + 100 * number
         yield f"gray.{name}", step(Kind.ALONE, f"gray-{name}", 1800, options.preset, STEPS, "run_jepsen",
                                    f"build/{options.preset}/bin", "--seed", str(seed), "--nemesis", "gray", *flags)
