@@ -274,4 +274,11 @@ MUTANTS = [
         "",
         ["scenarios member.a_joining_node_prefers"],
     ),
+    (
+        "locks: an overload costs the waiters their places",
+        "node/engine/locks/lock_waiter.c",
+        " || awaits_dispatch(waiter);",
+        " || (awaits_dispatch(waiter) && false);",
+        ["test_lock_queue"],
+    ),
 ]

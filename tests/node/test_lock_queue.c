@@ -198,6 +198,38 @@ TEST(lock_queue, a_paused_client_loses_its_claims)
     end();
 }
 
+TEST(lock_queue, a_waiter_keeps_its_place_in_an_overload)
+{
+    static const char script[] = "eval \"for _ = 1, 150000 do end\" 0\r\n";
+    struct fixture_client busy[40] = {0};
+    const size_t count = sizeof busy / sizeof busy[0];
+    begin();
+    fixture.config.script_time_ms = 3600000;
+    begin_long(1, HOLD("a"));
+    post(2, "mset a 0 b 0");
+    expect_behind(2, 1);
+    for (size_t i = 0; i < count; i++) {
+        busy[i].take_max = UINT64_MAX;
+        busy[i].session = core_client_open(fixture.core, &busy[i], CLIENT_MODE_STANDALONE,
+                                           "127.0.0.1:1");
+        for (int left = 10; left > 0; left--)
+            core_client_bytes(fixture.core, busy[i].session, (const uint8_t *)script,
+                              sizeof script - 1);
+    }
+
+    for (int i = 0; i < 60; i++) {
+        fixture.now_ms += 100;
+        fixture.wall_ms += 100;
+        turn();
+        EXPECT_TRUE(lock_waiter_awaits_lock(session_of(2)));
+    }
+    disconnect(1);
+    EXPECT_TEXT(answer(2), "+OK ");
+    UNTIL(shard()->jobs.count == 0 && list_empty(&fixture.core->sessions->ready))
+    end();
+    for (size_t i = 0; i < count; i++) buf_close(&busy[i].out);
+}
+
 TEST(lock_queue, script_kill_ends_waiting_long_scripts_but_not_short_ones)
 {
     begin();

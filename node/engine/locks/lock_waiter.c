@@ -5,6 +5,7 @@
 #include "node/engine/slots/ownership_guard.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
+#include "node/session/session_route.h"
 #include "node/session/sessions.h"
 #include "storage/base/mem.h"
 
@@ -375,6 +376,15 @@ static bool is_executing(const struct lock_waiter *waiter)
            head->applied_batch > waiter->shard->batches.retired_number;
 }
 
+/* Under overload, a dispatch can take seconds. If that cost the waiters their places, all of them would execute again,
+ * and so keep the overload going. */
+static bool awaits_dispatch(const struct lock_waiter *waiter)
+{
+    const struct session *session = waiter->owner.session;
+    return waiter->state != WAITER_AWAKE && session->head.wait == reason_of(waiter) &&
+           !list_empty(&session->ready) && !session_is_output_full(session);
+}
+
 void lock_waiter_tick(struct shard *shard)
 {
     struct lock_waiters *waiters = shard->jobs.waiters;
@@ -382,7 +392,8 @@ void lock_waiter_tick(struct shard *shard)
     waiters->tick_ms = shard->core->now_ms + TICK_MS;
     LIST_EACH(struct lock_place, place, &waiters->all, link) {
         struct lock_waiter *waiter = place->waiter;
-        waiter->absent_count = is_executing(waiter) ? 0 : waiter->absent_count + 1;
+        const bool is_present = is_executing(waiter) || awaits_dispatch(waiter);
+        waiter->absent_count = is_present ? 0 : waiter->absent_count + 1;
         if (waiter->absent_count > ABSENT_TICKS_MAX) lock_waiter_leave(waiter->owner.session);
     }
     lock_waiter_dispatch_all(shard);
