@@ -65,10 +65,15 @@ static bool has_outage(const struct mixed_anomaly *anomaly)
 }
 
 /* The leader's clock may run fast. */
+static bool reaches_queue_timeout(const struct mixed *mixed, uint64_t waited_ms)
+{
+    const uint64_t timeout_ms = mixed->sim->nodes[0].config.queue_timeout_ms;
+    return waited_ms >= timeout_ms - timeout_ms / 10;
+}
+
 static bool has_outlasted_queue_timeout(const struct mixed_anomaly *anomaly)
 {
-    const uint64_t timeout_ms = anomaly->mixed->sim->nodes[0].config.queue_timeout_ms;
-    return anomaly->op->answered_ms - anomaly->op->sent_ms >= timeout_ms - timeout_ms / 10;
+    return reaches_queue_timeout(anomaly->mixed, anomaly->op->answered_ms - anomaly->op->sent_ms);
 }
 
 static bool has_any_outage(const struct mixed_anomaly *anomaly)
@@ -305,6 +310,38 @@ static bool is_queue_moving(const struct mixed_anomaly *anomaly)
     return has_older_rival_committed(anomaly);
 }
 
+static bool has_control_flow(const struct mixed_op *op)
+{
+    return op->wrapper == MIXED_SCRIPT || op->wrapper == MIXED_TXN;
+}
+
+/* The keys that other transactions may have read and then written while @reader was waiting for them. */
+static uint64_t upgraded_keys(const struct mixed *mixed, const struct mixed_op *reader)
+{
+    uint64_t keys = 0;
+    for (uint32_t id = 0; id < reader->id; id++) {
+        const struct mixed_op *writer = mixed_op_at(mixed, id);
+        if (writer->part_count > 1 && writer->committed_ms != MIXED_NEVER &&
+            writer->committed_ms >= reader->sent_ms)
+            keys |= mixed_request_written_keys(writer);
+    }
+    return keys & reader->keys;
+}
+
+/* The server cannot know that a script will only read. */
+static bool has_older_update_lock_ended(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed *mixed = anomaly->mixed;
+    for (uint32_t id = 0; id < anomaly->op->pipeline_first; id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        if (other->answered_ms != MIXED_NEVER && has_control_flow(other) &&
+            is_rival(mixed, anomaly->op, other) && may_span_shards(mixed, other) &&
+            (upgraded_keys(mixed, other) & awaited_keys(anomaly->op)) != 0)
+            return true;
+    }
+    return false;
+}
+
 /* With drift, the leader corrects its clock offset every second. The client's patience still bounds the wait. */
 static bool restarts_over_slow_links(const struct mixed_anomaly *anomaly)
 {
@@ -498,7 +535,9 @@ static bool may_earlier_have_failed(const struct mixed_anomaly *anomaly)
 
     const struct mixed_anomaly error = {.mixed = anomaly->mixed, .op = &earlier};
     return mixed_cause_has_outage(&earlier, earlier.causes.shards) || shares_outage(&error) ||
-           grows_full_index(&error) || grows_full_database(&error);
+           grows_full_index(&error) || grows_full_database(&error) ||
+           reaches_queue_timeout(anomaly->mixed,
+                                 anomaly->op->executed_at / SIM_MS - earlier.sent_ms);
 }
 
 /* With shards, a script's reply waits for its messages, so nothing overtakes those. */
