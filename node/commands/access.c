@@ -500,6 +500,11 @@ enum access_keys access_listed_keys(const struct user *user)
     return has_all ? ACCESS_ALL_KEYS : has_some ? ACCESS_SOME_KEYS : ACCESS_NO_KEYS;
 }
 
+bool access_sees_clients(const struct user *user)
+{
+    return user != NULL && may_call(user, "client", "list", 0);
+}
+
 bool access_sees_arguments(const struct user *user)
 {
     return may_call(user, "slowlog", "get", 0) && access_listed_keys(user) == ACCESS_ALL_KEYS;

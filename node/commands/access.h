@@ -41,6 +41,8 @@ bool access_may_list(const struct user *user, uint32_t database, struct slice ke
                      uint64_t *steps);
 /* Returns whether @user may see the arguments of other users' commands: it may read the slow log and every key. */
 bool access_sees_arguments(const struct user *user);
+/* Returns whether @user, which may be NULL, may list the connections of other users. */
+bool access_sees_clients(const struct user *user);
 /* Returns a mask of the databases whose search indexes @user may list. */
 uint32_t access_index_databases(const struct user *user);
 /* Records the denial for ACL LOG and returns the error message, which may be stored in @text. */

@@ -156,7 +156,9 @@ int status_http(struct core *core, const struct user *user, const char *path, st
     }
     if (strcmp(path, "/overview") == 0) {
         *type = "application/json";
-        overview_put(core, NULL, user, access_index_databases(user), JSON_AS_TEXT, body);
+        const struct overview_viewer viewer = {user, access_index_databases(user),
+                                               access_sees_clients(user)};
+        overview_put(core, NULL, viewer, JSON_AS_TEXT, body);
         return 200;
     }
     if (strcmp(path, "/overview/history") == 0) {

@@ -369,8 +369,8 @@ void overview_put_databases(const struct shard *shard, struct json *json)
     json_number(json, "maxmemory", budget_reported(shard, BUDGET_CLUSTER).size_max);
 }
 
-void overview_put(struct core *core, const struct session *session, const struct user *user,
-                  uint32_t index_databases, enum json_form form, struct buf *out)
+void overview_put(struct core *core, const struct session *session, struct overview_viewer viewer,
+                  enum json_form form, struct buf *out)
 {
     struct json json = {.out = out, .form = form};
     const struct vitals_member *members[VITALS_MEMBERS_MAX];
@@ -398,9 +398,9 @@ void overview_put(struct core *core, const struct session *session, const struct
     put_events(core->events, &json);
     put_zones(core, &json);
     undo_view_json(core, &json);
-    search_view_json(core, index_databases, &json);
-    json_text(&json, "user", user != NULL ? user->name : NULL);
-    wait_view_json(core, &json);
+    search_view_json(core, viewer.index_databases, &json);
+    json_text(&json, "user", viewer.user != NULL ? viewer.user->name : NULL);
+    wait_view_json(core, viewer.sees_clients, &json);
     json_end(&json);
 }
 

@@ -12,11 +12,17 @@ struct session;
 struct shard;
 struct user;
 
+/* Who asks for an overview, and what that user may see (node/commands/access.h). */
+struct overview_viewer {
+    const struct user *user;  /* May be NULL. */
+    uint32_t index_databases; /* access_index_databases() */
+    bool sees_clients;        /* access_sees_clients() */
+};
+
 /* Both functions append to @out and need neither a leader nor a store. The overview lists the addresses that the
- * requesting @session can use, or the advertised addresses if @session is NULL. It names the search indexes of
- * @index_databases, which is access_index_databases() of @user. That may be NULL. */
-void overview_put(struct core *core, const struct session *session, const struct user *user,
-                  uint32_t index_databases, enum json_form form, struct buf *out);
+ * requesting @session can use, or the advertised addresses if @session is NULL. */
+void overview_put(struct core *core, const struct session *session, struct overview_viewer viewer,
+                  enum json_form form, struct buf *out);
 void overview_put_history(struct core *core, enum json_form form, struct buf *out);
 /* Adds the fields "databases" and "maxmemory" to a map, from the applied state. */
 void overview_put_databases(const struct shard *shard, struct json *json);

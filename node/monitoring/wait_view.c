@@ -111,12 +111,12 @@ uint64_t wait_view_longest(const struct core *core, uint64_t age_ms, const struc
     return count;
 }
 
-void wait_view_json(const struct core *core, struct json *json)
+void wait_view_json(const struct core *core, bool sees_clients, struct json *json)
 {
     const struct session *longest[WAIT_VIEW_MAX];
     const uint64_t count = wait_view_longest(core, OVERVIEW_AGE_MS, longest, WAIT_VIEW_MAX);
     json_list(json, "waits");
-    for (uint64_t i = 0; i < count && i < WAIT_VIEW_MAX; i++) {
+    for (uint64_t i = 0; sees_clients && i < count && i < WAIT_VIEW_MAX; i++) {
         const struct wait_event event = wait_view_describe(core, longest[i]);
         json_map(json, NULL);
         json_text(json, "client", longest[i]->address);

@@ -17,7 +17,7 @@ struct wait_event wait_view_describe(const struct core *core, const struct sessi
 #define WAIT_VIEW_MAX 20u
 uint64_t wait_view_longest(const struct core *core, uint64_t age_ms, const struct session **longest,
                            uint32_t capacity);
-/* Adds the fields "waits" and "wait_count" to a map. */
-void wait_view_json(const struct core *core, struct json *json);
+/* Adds the fields "waits" and "wait_count" to a map. The list is empty unless the user @sees_clients. */
+void wait_view_json(const struct core *core, bool sees_clients, struct json *json);
 
 #endif

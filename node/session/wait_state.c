@@ -14,12 +14,17 @@ NOINLINE void wait_state_record(struct session *session)
     head->next_wait = WAIT_NONE;
 }
 
+/* A held entry may stand for any number of replies and messages, so only its position identifies it. */
+static uint64_t held_progress_of(const struct session *session)
+{
+    return ~session->released;
+}
+
 /* Changes when a command is answered, but not when it is executed or returned, or another is pipelined behind it. */
 static uint64_t progress_of(const struct session *session)
 {
-    /* A held entry may stand for any number of replies and messages. */
     if (session_has_queued_reply(session) && session_entry_count(session) > session->wait_count)
-        return ~session->released;
+        return held_progress_of(session);
     return session_completed_count(session) - session->returned_count - session->wait_count;
 }
 
@@ -27,7 +32,9 @@ static uint64_t progress_of(const struct session *session)
 static bool continues(const struct session *session, enum wait_reason reason)
 {
     const struct wait_state *state = &session->wait;
-    if (reason == WAIT_NONE || state->progress != progress_of(session)) return false;
+    const uint64_t progress = progress_of(session);
+    if (reason == WAIT_NONE || (progress != state->progress && progress != state->held_progress))
+        return false;
     return reason == state->sampled || (wait_is_delay(reason) && wait_is_delay(state->sampled));
 }
 
@@ -41,12 +48,13 @@ void wait_state_sample(struct session *session, enum wait_reason reason, uint64_
 {
     struct wait_state *state = &session->wait;
     if (!continues(session, reason)) {
-        state->progress = progress_of(session);
         state->since_ms = now_ms;
         state->queued_ms = 0;
     } else if (wait_rule_of(reason)->deadline == WAIT_DEADLINE_QUEUE) {
         state->queued_ms += elapsed_ms;
     }
+    state->progress = progress_of(session);
+    state->held_progress = held_progress_of(session);
     state->sampled = (uint8_t)reason;
 }
 

@@ -35,6 +35,7 @@ struct wait_report {
 /* Zero-initialized. */
 struct wait_state {
     uint64_t progress;          /* Identifies the oldest unanswered command at the last sample. */
+    uint64_t held_progress;     /* The value of progress once the reply to that command is held. */
     uint64_t since_ms;          /* The first sample that found that command waiting. */
     uint64_t queued_ms;         /* Its time that counts toward queue-timeout. */
     uint64_t reported_ms;       /* When this core last reported the wait. */

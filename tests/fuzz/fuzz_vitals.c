@@ -37,7 +37,8 @@ static void check_overview(struct core *core)
 {
     struct buf out = {0};
     uint64_t size = 0;
-    overview_put(core, NULL, core->users->open, USER_ALL_DATABASES, JSON_AS_RESP3, &out);
+    const struct overview_viewer viewer = {core->users->open, USER_ALL_DATABASES, true};
+    overview_put(core, NULL, viewer, JSON_AS_RESP3, &out);
     CHECK(resp_skip(buf_slice(&out), &size) == RESP_OK);
     CHECK(size == out.size);
     out.size = 0;
@@ -45,7 +46,7 @@ static void check_overview(struct core *core)
     out.size--;
     workload_put(core, core->users->open, JSON_AS_TEXT, &out);
     out.size--;
-    overview_put(core, NULL, core->users->open, USER_ALL_DATABASES, JSON_AS_TEXT, &out);
+    overview_put(core, NULL, viewer, JSON_AS_TEXT, &out);
     for (uint64_t i = 0; i + 1 < out.size; i++) CHECK(out.data[i] >= ' ');
     buf_close(&out);
 }

@@ -90,3 +90,59 @@ TEST(waits, command_keeps_its_age_until_it_is_answered)
     EXPECT_EQ(wait_state_age_ms(session, WAIT_LOCK, 4000), 0);
     session_free(session);
 }
+
+TEST(waits, command_keeps_its_age_while_its_reply_is_held)
+{
+    struct session *session = session_create(SESSION_CLIENT, 1, NULL, 0);
+    wait_state_sample(session, WAIT_LOCK, 1000, 50);
+    session->command_count++;
+    session->replies.held_count = 1;
+    wait_state_sample(session, WAIT_INVALIDATION, 2000, 50);
+    EXPECT_EQ(wait_state_age_ms(session, WAIT_INVALIDATION, 3000), 2000);
+
+    session->replies.held_count = 0;
+    EXPECT_EQ(wait_state_age_ms(session, WAIT_LOCK, 3000), 0);
+    session_free(session);
+}
+
+/* Consumes the output of @client. */
+static bool has_received(struct fixture *fixture, uint32_t client, const char *text)
+{
+    struct buf *out = &fixture->clients[client].out;
+    buf_u8(out, 0);
+    out->size = 0;
+    return strstr((const char *)out->data, text) != NULL;
+}
+
+TEST(waits, overview_lists_clients_only_to_users_of_client_list)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    fixture.config.script_time_ms = 3600000;
+    fixture_put(&fixture, 0, "EVAL \"while true do end\" 0\r\n");
+    pass(&fixture, 3);
+    fixture_put(&fixture, 1, "KV.OVERVIEW\r\nACL SETUSER default -client|list\r\n");
+    pass(&fixture, 3);
+    EXPECT_TRUE(has_received(&fixture, 1, "$5\r\nwaits\r\n*1\r\n"));
+
+    fixture_put(&fixture, 1, "KV.OVERVIEW\r\n");
+    pass(&fixture, 1);
+    EXPECT_TRUE(has_received(&fixture, 1, "$5\r\nwaits\r\n*0\r\n$10\r\nwait_count\r\n:1\r\n"));
+    fixture_close(&fixture);
+}
+
+TEST(waits, queue_timeout_ends_a_wait_for_admission)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    fixture.config.script_time_ms = 3600000;
+    fixture.config.queue_timeout_ms = 300;
+    for (int i = 0; i < 5; i++) {
+        fixture_put(&fixture, i, "EVAL \"while true do end\" 0\r\n");
+        pass(&fixture, 1);
+    }
+    pass(&fixture, 10);
+    EXPECT_TRUE(has_received(&fixture, 4, "queue-timeout (wait=admission)"));
+    for (uint32_t i = 0; i < 4; i++) EXPECT_EQ(fixture.clients[i].out.size, 0);
+    fixture_close(&fixture);
+}

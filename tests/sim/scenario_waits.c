@@ -90,6 +90,22 @@ TEST(waits, queue_timeout_rejects_only_the_overdue_command)
     scenario_end(sim);
 }
 
+TEST(waits, queue_timeout_ends_backpressure_but_no_commit)
+{
+    struct sim *sim = begin_impatient(5);
+    struct sim_session *first = scenario_connect(sim, 0);
+    struct sim_session *second = scenario_connect(sim, 0);
+    for (uint32_t node = 0; node < sim->node_count; node++)
+        sim_core(sim, PARTICIPANT, node)->disk.stalled_until = sim->now + 700 * SIM_MS;
+    sim_session_send(first, "SET p 1");
+    sim_run_for(sim, 50);
+    sim_core(sim, PARTICIPANT, PARTICIPANT)->config.max_inflight_size = 1;
+    assert_non_null(strstr(scenario_call(second, "SET p 2"), "queue-timeout (wait=backpressure)"));
+    EXPECT_TEXT(receive(first), OK_REPLY);
+    EXPECT_TEXT(scenario_call(second, "GET p"), ONE(1));
+    scenario_end(sim);
+}
+
 TEST(waits, blocked_client_has_no_deadline_and_is_no_finding)
 {
     struct sim *sim = begin_impatient(3);

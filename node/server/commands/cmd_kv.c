@@ -277,8 +277,10 @@ void cmd_kv_overview(struct eval *eval)
 {
     const enum json_form form = eval->protocol == 3 ? JSON_AS_RESP3 : JSON_AS_RESP2;
     if (eval->count == 1) {
-        overview_put(eval->core, eval->session, eval->session->user,
-                     access_index_databases(eval->session->user), form, eval->out);
+        const struct user *user = eval->session->user;
+        const struct overview_viewer viewer = {user, access_index_databases(user),
+                                               access_sees_clients(user)};
+        overview_put(eval->core, eval->session, viewer, form, eval->out);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "history")) {
         overview_put_history(eval->core, form, eval->out);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "samples")) {
