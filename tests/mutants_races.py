@@ -43,7 +43,7 @@ MUTANTS = [
      "if (session_end(session) != before || result == QUERY_DONE)",
      "replies_add_part(core, session, false, 0);\n    if (session_end(session) != before || result == QUERY_DONE)", ["test_tracking"]),
     ("races, cache: an invalidation waits for a short reply in slices", "node/commands/ranges/query.c",
-     "? CHANNEL_WINDOW_SIZE : 0", "? 0 : 0", ["scenarios twopc_tracking.invalidation_overtakes_a_short"]),
+     "tracking_is_listening(session)", "false", ["scenarios twopc_tracking.invalidation_overtakes_a_short"]),
     ("races, cache: a stopping node dismisses a client whose reply is held", "node/server/drain.c",
      "if (session->released < session_end(session)) continue;", "", ["test_tracking"]),
     ("races, cache: a closing connection gets no invalidation", "node/pubsub/push.c",

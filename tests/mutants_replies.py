@@ -4,7 +4,13 @@ TRACKING = "node/pubsub/tracking/tracking.c"
 
 MUTANTS = [
     ("replies: a long reply keeps the cache", RELEASE,
-     "insert_invalidations(session, slice_text(INVALIDATE_ALL));", "", ["scenarios twopc_tracking.long_reply"]),
+     "insert_invalidations(session, slice_text(INVALIDATE_ALL));", "", ["scenarios twopc_tracking.routed_reply"]),
+    ("replies: an invalidation waits in a full channel", "node/replication/bus/channel.c",
+     "merge_invalidation(channel, payload);", "", ["scenarios twopc_tracking.invalidation_overtakes_a_complete"]),
+    ("replies: a reply follows a lost report of a read", "node/pubsub/tracking/tracking_remote.c",
+     "state->has_lost_report = true;", "state->has_lost_report = false;", ["test_tracking"]),
+    ("replies: a message continues a truncated reply", "node/commands/ranges/query.c",
+     "(is_done && !session->closing)", "is_done", ["test_query"]),
     ("replies: an invalidation is not repeated", RELEASE,
      "if (entry->end > session->released) replies->copied_count = 0;", "", ["test_replies"]),
     ("replies: a reset connection keeps its messages", RELEASE,

@@ -102,7 +102,7 @@ MUTANTS = [
     (
         "sharing: an invalidation waits behind a reply",
         "node/pubsub/tracking/tracking.c",
-        "&message, protocol == 3)",
+        "&message, true)",
         "&message, false)",
         ["scenarios twopc_tracking.invalidation_overtakes_a_reply"],
     ),

@@ -179,6 +179,9 @@ const char *pubsub_add(struct core *core, struct push *push, struct slice name,
     pubsub->subscription_count++;
     pubsub->size += PUBSUB_SUBSCRIPTION_SIZE;
     pubsub->local_size += PUBSUB_SUBSCRIPTION_SIZE;
+    /* In RESP2, an invalidation that overtook the first confirmation would be taken for a reply. */
+    if (push->session->protocol == 2 && push_subscriptions(push->session) == 0)
+        push->session->client.protocol_position = session_end(push->session) + 1;
     push->counts[kind]++;
     pubsub_sync_note(pubsub, channel);
     return NULL;

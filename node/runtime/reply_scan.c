@@ -125,3 +125,12 @@ struct slice reply_read_string(struct reader *reader, enum resp_kind kind)
     read_line_end(reader);
     return bytes;
 }
+
+uint64_t reply_count_strings(struct slice bytes)
+{
+    struct reader reader = reader_of(bytes);
+    uint64_t count = 0;
+    for (; reader.at != reader.end && !reader.bad; count++)
+        (void)reply_read_string(&reader, RESP_BULK); /* Only validated. */
+    return reader.bad ? 0 : count;
+}

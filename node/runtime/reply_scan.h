@@ -23,5 +23,7 @@ enum resp_status reply_scan(struct reply_scan *scan, struct slice bytes, uint64_
  * the header of an aggregate. */
 uint64_t reply_read_number(struct reader *reader, enum resp_kind kind);
 struct slice reply_read_string(struct reader *reader, enum resp_kind kind);
+/* Returns the number of bulk strings in @bytes, or 0 if it contains anything else. */
+uint64_t reply_count_strings(struct slice bytes);
 
 #endif

@@ -40,11 +40,20 @@ static void close_stalled(struct core *core, struct session *session)
 void output_stall_close_over(struct core *core)
 {
     LIST_EACH(struct session, session, &core->sessions->holding, replies.holding) {
-        if (!session->replies.is_over) continue;
+        if (session->replies.blocks_redirect) {
+            logger_write(core, CONFIG_WARN, "client_closed",
+                         "client %s is the target of REDIRECT, and a reply that could not be "
+                         "buffered delays its invalidations: closed; send long reads on another "
+                         "connection, or raise output-limit",
+                         session->address);
+        } else if (session->replies.is_over) {
+            logger_write(core, CONFIG_WARN, "client_closed",
+                         "client %s does not read its messages: closed at output-limit%s",
+                         session->address, push_is_monitor(session->push) ? " (MONITOR)" : "");
+        } else {
+            continue;
+        }
         core->stats.output_limit_closed++;
-        logger_write(core, CONFIG_WARN, "client_closed",
-                     "client %s does not read its messages: closed at output-limit%s",
-                     session->address, push_is_monitor(session->push) ? " (MONITOR)" : "");
         client_eviction_close(core, session);
     }
 }

@@ -13,7 +13,8 @@ bool output_stall_is_full(const struct core *core, const struct session *session
 /* Call periodically for each client, oldest connection first. Grants the client more buffer space or disconnects it.
  * *@first is true while no earlier client has been waiting for space. */
 void output_stall_tick(struct core *core, struct session *session, bool *first);
-/* Call once per event loop iteration. Disconnects clients whose queued messages exceed the limit. */
+/* Call once per event loop iteration. Disconnects clients whose queued messages exceed the limit, or whose
+ * streamed reply delays a redirected invalidation. */
 void output_stall_close_over(struct core *core);
 /* Call once per event loop iteration. Disconnects the slowest clients while the total unread output exceeds its
  * limit. */

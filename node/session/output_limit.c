@@ -90,6 +90,26 @@ NOINLINE void output_limit_count(struct core *core, struct session *session, uin
 
 /* ---- large replies ------------------------------------------------------------------------------------------- */
 
+bool output_limit_extend(struct core *core, struct session *session)
+{
+    const struct output_limits *limits = &core->sessions->output_limits;
+    const uint64_t size = session_end(session) - session->sent;
+    const uint64_t limit = core->config->output_limit_size;
+    if (size < OUTPUT_PAUSE_SIZE / 2) return true; /* No producer pauses yet. */
+    if (size >= limit || limit <= OUTPUT_PAUSE_SIZE) return false;
+    output_limit_count(core, session, 0);
+    /* The command that waits for space may be the one that produces this reply. */
+    if (limits->wanted_ms == core->now_ms || output_limit_is_half_full(core)) return false;
+
+    const uint64_t room = size + OUTPUT_PAUSE_SIZE < limit ? size + OUTPUT_PAUSE_SIZE : limit;
+    if (room <= session->unread.room) return true;
+    if (limits->reserved + room - session->unread.room > output_limit_max(core) / 2) return false;
+    output_limit_set_room(core, &session->unread, room);
+    sessions_mark_ready(core, session);
+    core->more = true;
+    return true;
+}
+
 /* Returns the total pending output up to which a large value is read for @session. */
 static uint64_t admission_limit(const struct core *core, const struct session *session)
 {

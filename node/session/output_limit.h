@@ -79,6 +79,8 @@ uint64_t output_limit_all(const struct core *core);
 uint64_t output_limit_max(const struct core *core);
 /* Sets the bytes of replies at which the client's commands pause. */
 void output_limit_set_room(struct core *core, struct unread *unread, uint64_t room);
+/* Keeps the allowance of @session ahead of a reply that is held until it is complete. False: there is no space. */
+bool output_limit_extend(struct core *core, struct session *session);
 /* True if half of the total limit is in use. Output that can be produced later should then be deferred. */
 bool output_limit_is_half_full(const struct core *core);
 #endif

@@ -190,6 +190,7 @@ void replies_add_message(struct core *core, struct session *session, struct push
     text->references++;
     replies->message_size += text->size;
     replies->urgent_count += text->is_urgent;
+    if (text->is_urgent) replies->is_urgent_resp2 = text->bytes[0] == RESP_ARRAY;
     replies->unplaced_count++;
 
     replies_start_holding(core, session);
@@ -200,7 +201,7 @@ void replies_add_message(struct core *core, struct session *session, struct push
 /* ---- replies in parts ------------------------------------------------------------------------ */
 
 NOINLINE void replies_add_part(struct core *core, struct session *session, bool is_last,
-                               uint32_t held_size_max)
+                               bool is_held)
 {
     struct replies *replies = &session->replies;
     struct session_wait *entry = last_entry(session);
@@ -208,12 +209,11 @@ NOINLINE void replies_add_part(struct core *core, struct session *session, bool 
         entry->end = session_end(session);
     } else if (replies->is_open) {
         session->released = session_end(session);
-    } else if (is_last || held_size_max == 0) {
+    } else if (is_last || !is_held) {
         session_add_wait(session, (struct session_wait){0});
         entry = last_entry(session);
     } else {
         entry = replies_add_held(core, session, REPLY_INCOMPLETE);
-        replies->incomplete_size_max = held_size_max;
     }
 
     replies->is_open = !is_last;

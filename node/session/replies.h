@@ -9,9 +9,9 @@
  * Only replies_turn() releases held entries, so a session without holds pays nothing for them.
  *
  * A push message that cannot be sent yet is queued by reference, and all its recipients share one copy. An invalidation
- * in RESP3 is *urgent*: while it is queued, a copy follows each part of the output that is released. Otherwise a slow
- * command would keep stale values in its client's cache. No copy can interrupt a reply, so a caching client gets an
- * incomplete reply only after an invalidation of all keys. */
+ * is *urgent*: while it is queued, a copy follows each part of the output that is released. Otherwise a slow command
+ * would keep stale values in its client's cache. No copy can interrupt a reply, so a caching client gets a reply only
+ * when it is complete. If the output limits do not allow that, the reply follows an invalidation of all keys. */
 #ifndef KV_SESSION_REPLIES_H
 #define KV_SESSION_REPLIES_H
 
@@ -90,7 +90,10 @@ struct replies {
     bool is_over;         /* The messages exceed output-limit, and the session will be closed. */
     uint32_t held_count;
     uint32_t hold_counts[REPLY_HOLDS_END]; /* How many entries have each hold. */
-    uint32_t incomplete_size_max;          /* REPLY_INCOMPLETE ends at this size. */
+    bool is_urgent_resp2;    /* The newest urgent message is a Pub/Sub message of RESP2. */
+    bool is_redirect_target; /* CLIENT TRACKING has named this session in REDIRECT. */
+    bool
+        blocks_redirect; /* A streamed reply delays another client's invalidation, so the session will be closed. */
     struct list holding; /* In sessions.holding, unless only a full socket is awaited. */
 
     uint64_t
@@ -135,10 +138,13 @@ struct session_wait *replies_add_held(struct core *core, struct session *session
                                       enum reply_condition hold);
 void replies_clear_hold(struct session *session, struct session_wait *entry,
                         enum reply_condition hold);
-/* Like session_add_wait(), for a part of a decided reply. Unless @held_size_max is 0, the reply is held until it is
- * complete. If it reaches that size first, it follows an invalidation of all keys. */
-void replies_add_part(struct core *core, struct session *session, bool is_last,
-                      uint32_t held_size_max);
+/* Like session_add_wait(), for a part of a decided reply. If the first part @is_held, it gets REPLY_INCOMPLETE. */
+void replies_add_part(struct core *core, struct session *session, bool is_last, bool is_held);
+/* True if no message can be sent before the rest of a reply is produced. */
+static inline bool replies_is_streaming(const struct replies *replies)
+{
+    return replies->is_open && replies->hold_counts[REPLY_INCOMPLETE] == 0;
+}
 /* The last reply, which starts at position @begin, has grown by @size bytes. */
 void replies_extend(struct session *session, uint64_t begin, uint64_t size);
 /* For session.c, in REPLIES_HOLDING: a reply was added as a wait; the oldest wait is decided. */

@@ -13,6 +13,7 @@
 #define URGENT_SIZE_MAX (256u * KIB)
 #define URGENT_SEARCH_MAX 16384u
 #define INVALIDATE_ALL ">2\r\n$10\r\ninvalidate\r\n_\r\n"
+#define INVALIDATE_ALL_RESP2 "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n"
 
 /* ---- insertion ------------------------------------------------------------------------------- */
 
@@ -157,9 +158,9 @@ static void copy_urgent(struct session *session)
         if (!is_too_much) buf_append(&copies, text->bytes, text->size);
     }
     replies->copied_count = replies->message_count;
+    const char *all = replies->is_urgent_resp2 ? INVALIDATE_ALL_RESP2 : INVALIDATE_ALL;
     if (is_too_much || copies.size > 0)
-        insert_invalidations(session,
-                             is_too_much ? slice_text(INVALIDATE_ALL) : buf_slice(&copies));
+        insert_invalidations(session, is_too_much ? slice_text(all) : buf_slice(&copies));
     buf_close(&copies);
 }
 
@@ -191,14 +192,14 @@ static void release_entries(struct core *core, struct session *session, uint64_t
     CHECK(gap.size == 0);
 }
 
-/* The producer of a long reply pauses until the client reads, so the reply cannot be held until it is complete. */
+/* The producer of a long reply pauses at the client's allowance. If that cannot grow, the reply must be streamed. A
+ * client with earlier output to read makes space by itself. */
 static void release_incomplete(struct core *core, struct session *session)
 {
-    if (session->replies.held_count == 0) return;
+    if (session->replies.held_count == 0 || session->sent < session->released) return;
     struct session_wait *entry = replies_at(session, 0);
-    if (entry->holds != 1u << REPLY_INCOMPLETE ||
-        entry->end - session->released < session->replies.incomplete_size_max)
-        return;
+    if (entry->holds != 1u << REPLY_INCOMPLETE || output_limit_extend(core, session)) return;
+
     insert_invalidations(session, slice_text(INVALIDATE_ALL));
     replies_clear_hold(session, entry, REPLY_INCOMPLETE);
     release_entries(core, session, 0);
@@ -238,7 +239,7 @@ static void advance(struct core *core, struct session *session, uint64_t *large_
 static void unlink_if_idle(struct session *session)
 {
     struct replies *replies = &session->replies;
-    if (replies->fence_shards != 0 || replies->is_over) return;
+    if (replies->fence_shards != 0 || replies->is_over || replies->blocks_redirect) return;
     for (uint32_t hold = 0; hold < REPLY_HOLDS_END; hold++) {
         if (hold != REPLY_OUTPUT_SPACE && replies->hold_counts[hold] > 0) return;
     }

@@ -5,17 +5,29 @@ import unittest
 
 import harness
 from harness import Cluster
+from sharding import ShardedCluster
+
+INVALIDATE = b">2\r\n$10\r\ninvalidate\r\n"
+INVALIDATE_ALL = INVALIDATE + b"_\r\n"
+INVALIDATE_K = INVALIDATE + b"*1\r\n$1\r\nk\r\n"
+RANGE = b"KV.RANGE order: order; LIMIT 200\r\n"
 
 
 def exchange(client, request, end):
     """Returns the bytes that arrive before the first @end."""
     client.send_raw(request)
-    received = b""
-    while end not in received:
+    received = bytearray()
+    while end not in received[-2 * 65536:]:
         more = client.socket.recv(65536)
         assert more, "the server closed the connection"
         received += more
     return received[:received.index(end)]
+
+
+def fill(client):
+    """RANGE then returns 20 MB."""
+    for number in range(200):
+        client.call("SET", f"order:{number}", "x" * 100_000)
 
 
 class Caching(unittest.TestCase):
@@ -33,15 +45,27 @@ class Caching(unittest.TestCase):
                         writer.call("SET", "k", value)
                         self.assertIn(b"invalidate", exchange(cache, b"PING\r\n", b"+PONG\r\n"))
 
-    def test_a_long_reply_hides_no_write(self):
-        with Cluster(1) as cluster, cluster.leader().client() as cache, cluster.leader().client() as writer:
-            for number in range(200):
-                writer.call("SET", f"order:{number}", "x" * 100_000)
+    def test_a_long_reply_keeps_the_cache(self):
+        for shards, split in (1, []), (2, [0]):
+            with ShardedCluster(1, shards, split, segment_size="64mb") as cluster, cluster.leader().client() as cache:
+                fill(cache)
+                for key in "ab":  # One in each shard.
+                    cache.call("SET", key, "x" * 5_000_000)
+                exchange(cache, b"HELLO 3\r\nCLIENT TRACKING ON\r\nPING\r\n", b"+PONG\r\n")
+                for request in b"GET a\r\n", b"GET b\r\n", b"KV.GET a\r\n", b"KV.GET b\r\n", RANGE:
+                    with self.subTest(shards=shards, request=request):
+                        received = exchange(cache, request + b"PING\r\n", b"+PONG\r\n")
+                        self.assertGreater(len(received), 5_000_000)
+                        self.assertEqual(received.count(INVALIDATE), 0)
+
+    def test_a_reply_above_the_output_limit_hides_no_write(self):
+        with Cluster(1, output_limit="4mb", max_value="1mb") as cluster, cluster.leader().client() as cache:
+            fill(cache)
             exchange(cache, b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET k\r\nPING\r\n", b"+PONG\r\n")
             # No invalidation can interrupt the reply, so the cache must be empty before it.
-            head = exchange(cache, b"KV.RANGE order: order; LIMIT 200\r\n", b"order:")
-            self.assertTrue(head.startswith(b">2\r\n$10\r\ninvalidate\r\n_\r\n"), head)
-            writer.call("SET", "k", 1)
+            head = exchange(cache, RANGE, b"order:")
+            self.assertTrue(head.startswith(INVALIDATE_ALL), head)
+            cluster.leader().call("SET", "k", 1)
 
     def test_a_follower_tracks_the_undeclared_keys_of_a_script(self):
         with Cluster(3) as cluster:
@@ -54,6 +78,32 @@ class Caching(unittest.TestCase):
                 for key in "undeclared", "declared":
                     cluster.leader().call("SET", key, 1)
                 self.assertEqual([listener.read()[2] for _ in range(2)], [[b"undeclared"], [b"declared"]])
+
+
+class BusyListener(unittest.TestCase):
+    """The target of REDIRECT has a long reply of its own, and stops reading it."""
+
+    def write_during_reply(self, **options):
+        self.node = self.enterContext(Cluster(1, **options)).leader()
+        self.listener, tracker = (self.enterContext(self.node.client()) for _ in range(2))
+        fill(tracker)
+        tracker.call("CLIENT", "TRACKING", "ON", "REDIRECT", self.listener.call("CLIENT", "ID"))
+        self.head = exchange(self.listener, b"HELLO 3\r\n" + RANGE, b"order:")
+        tracker.call("GET", "k")
+        self.node.call("SET", "k", 1)
+
+    def test_only_unread_output_precedes_the_invalidation(self):
+        self.write_during_reply()
+        self.assertNotIn(INVALIDATE_ALL, self.head)
+        self.node.call("FLUSHALL")  # This would abort a range that was still running.
+        self.assertEqual(exchange(self.listener, b"", INVALIDATE_K).count(b"order:"), 199)
+
+    def test_a_reply_above_the_output_limit_ends_the_connection_before_the_write_is_acknowledged(self):
+        self.write_during_reply(output_limit="4mb", max_value="1mb")
+        self.node.pause()
+        self.addCleanup(self.node.resume)
+        with self.assertRaises((harness.Lost, ConnectionResetError)):
+            exchange(self.listener, b"", INVALIDATE_K)
 
 
 if __name__ == "__main__":

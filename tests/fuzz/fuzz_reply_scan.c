@@ -49,6 +49,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(status == RESP_OK);
         CHECK(whole == expected);
     }
+    if (reply_count_strings(bytes) > 0) CHECK(bytes.data[0] == RESP_BULK);
     if (status != RESP_OK) return 0;
     CHECK(whole == cut);
     check_merge(MERGE_SCAN + data[0] % MERGE_SYNC, slice_of(bytes.data, whole));

@@ -7,7 +7,6 @@ from known import Case, expected_failure, happens, harness, has_input
 
 import faultio
 from importing import run
-from undoing import fill
 
 
 class Waits(Case):
@@ -63,31 +62,6 @@ class HungReads(Waits):
             return not (has_input(client, 3) and client.read())
         with expected_failure("PING waits"):
             self.assertFalse(happens(is_blocked, 15), "PING waits")
-
-
-class BusyListener(Waits):
-    def test_a_write_is_not_acknowledged_before_its_invalidation_is_sent(self):
-        cluster, writer = self.single()
-        fill(writer, 20_000, value="x" * 1000)
-        reader = self.connect(cluster.nodes[0])
-        tracker = self.connect(cluster.nodes[0])
-        tracker.call("CLIENT", "TRACKING", "ON", "REDIRECT", reader.call("CLIENT", "ID"))
-        tracker.call("GET", "cached")
-        reader.send_raw(b"HELLO 3\r\nKV.RANGE order: order; LIMIT 20000\r\n")
-        received = bytearray()
-
-        def receive_until(text, seconds):
-            """A closed connection clears the cache, so it counts as well."""
-            while text not in received[-(1 << 21):] and has_input(reader, seconds):
-                received.extend(reader.socket.recv(1 << 20) or text)
-            return text in received
-        self.assertTrue(receive_until(b"order:", 20), received[-200:])
-
-        writer.send("SET", "cached", 1)
-        is_acknowledged = has_input(writer, 10)
-        cluster.nodes[0].pause()
-        with expected_failure("the cache hides the write"):
-            self.assertTrue(not is_acknowledged or receive_until(b"invalidate", 1), "the cache hides the write")
 
 
 class SlowSearches(Waits):

@@ -1,4 +1,6 @@
 /* KV.RANGE, KEYS, KV.GET AT and KV.HISTORY against a model: random writes, any revision that is kept, small windows. */
+#include "node/commands/ranges/query_inner.h"
+#include "node/pubsub/push.h"
 #include "node/server/core_inner.h"
 #include "storage/base/prng.h"
 #include "storage/store_inner.h"
@@ -722,6 +724,29 @@ static void set_random(struct fixture *fixture, struct prng *prng, uint32_t key)
     EXPECT_TEXT(fixture_ask(fixture, 0, line.data, line.size), "+OK\r\n");
     fixture_run(fixture, 5);
     buf_close(&line);
+}
+
+TEST(query, no_message_continues_a_truncated_reply)
+{
+    struct fixture fixture;
+    struct prng prng = prng_seed(3);
+    fixture_open(&fixture);
+    for (uint32_t i = 0; i < 100; i++) set_random(&fixture, &prng, i);
+    struct fixture_client *slow = fixture_client(&fixture, 3);
+    slow->take_max = 10000;
+    fixture_put(&fixture, 3,
+                "HELLO 3\r\nCLIENT SETINFO LIB-NAME kvclient\r\nKV.RANGE \"\" \"\"\r\n");
+    for (uint32_t i = 0; i < 100 && !query_has_begun(slow->session); i++) fixture_run(&fixture, 1);
+    slow->session->head.query->count++; /* As if a key had become unreadable. */
+
+    for (uint32_t i = 0; i < 1000 && !slow->is_closed; i++) {
+        core_client_writable(fixture.core, slow->session);
+        if (slow->session->closing) push_leaving(fixture.core);
+        fixture_run(&fixture, 1);
+    }
+    EXPECT_TRUE(slow->is_closed);
+    EXPECT_TRUE(memmem(slow->out.data, slow->out.size, "kv.leaving", 10) == NULL);
+    fixture_close(&fixture);
 }
 
 /* Files are kept for a view no longer than there is room in `retention`. That is no damage. */

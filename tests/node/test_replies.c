@@ -28,10 +28,10 @@ static void add_reply(const char *text, uint64_t batch)
     session_add_wait(client, (struct session_wait){.batch = batch, .wrote = batch != 0});
 }
 
-static void add_part(const char *text, bool is_last, uint32_t held_size_max)
+static void add_part(const char *text, bool is_last, bool is_held)
 {
     buf_text(&client->out, text);
-    replies_add_part(fixture.core, client, is_last, held_size_max);
+    replies_add_part(fixture.core, client, is_last, is_held);
 }
 
 static void add_message(const char *bytes, bool is_urgent)
@@ -78,10 +78,10 @@ TEST(replies, an_urgent_copy_follows_each_released_reply_once)
 TEST(replies, no_copy_interrupts_a_reply_or_precedes_hello)
 {
     open_client();
-    add_part("a", false, 0);
+    add_part("a", false, false);
     add_message("W", true);
     EXPECT_TEXT(sent_at(0), "a");
-    add_part("b", true, 0);
+    add_part("b", true, false);
     add_reply("hello", 1);
     client->client.protocol_position = session_end(client);
     add_reply("c", 2);
@@ -102,6 +102,8 @@ TEST(replies, too_many_copies_become_an_invalidation_of_all_keys)
     EXPECT_TEXT(sent_at(0), DROP_ALL);
     for (int i = 0; i < 20000; i++) add_message("X", true);
     EXPECT_TEXT(sent_at(0), DROP_ALL);
+    for (int i = 0; i < 20000; i++) add_message("*", true);
+    EXPECT_TEXT(sent_at(0), "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n");
     replies_drop_messages(fixture.core, client);
     EXPECT_TEXT(sent_at(1), "a");
     close_client();
@@ -128,20 +130,47 @@ TEST(replies, an_invalidation_overtakes_a_backlog_of_messages)
 TEST(replies, an_incomplete_reply_is_held_or_follows_an_invalidation_of_all_keys)
 {
     open_client();
-    add_part("a", false, 3);
+    add_part("a", false, true);
     add_message("X", true);
     EXPECT_TEXT(sent_at(0), "X");
     EXPECT_EQ(replies_oldest_condition(client, 0, 0), REPLY_INCOMPLETE);
-    add_part("b", true, 3);
+    add_part("b", true, true);
     EXPECT_TEXT(sent_at(0), "abX");
 
+    static char large[MIB];
+    memset(large, 'd', sizeof large - 1);
+    fixture.config.output_limit_size = 2 * MIB;
     add_reply("c", 1);
-    add_part("def", false, 3);
-    EXPECT_TEXT(sent_at(0), "");
-    EXPECT_TEXT(sent_at(1), "c" DROP_ALL "def");
+    add_part(large, false, true);
+    EXPECT_TEXT(sent_at(1), "c");
+    EXPECT_TEXT(sent_at(1), "");
+    EXPECT_LT(MIB, client->unread.room);
+    EXPECT_LT(MIB, output_limit_all(fixture.core));
+    add_part(large, false, true);
+    add_part("ef", false, true);
+    EXPECT_EQ(strncmp(sent_at(1), DROP_ALL "d", sizeof DROP_ALL), 0);
+    EXPECT_EQ(fixture.core->sessions->output_limits.reserved, 0);
     add_message("Y", true);
-    add_part("g", true, 3);
+    add_part("g", true, true);
     EXPECT_TEXT(sent_at(1), "gY");
+    close_client();
+}
+
+TEST(replies, an_incomplete_reply_is_not_held_if_others_need_the_space)
+{
+    static char large[MIB];
+    memset(large, 'a', sizeof large - 1);
+    open_client();
+    struct output_limits *limits = &fixture.core->sessions->output_limits;
+    uint64_t *const fields[] = {&limits->messages, &limits->reserved, &limits->wanted_ms};
+    for (uint32_t i = 0; i < 3; i++) {
+        *fields[i] = i < 2 ? output_limit_max(fixture.core) / 2 : fixture.core->now_ms;
+        add_part(large, false, true);
+        EXPECT_EQ(strncmp(sent_at(0), DROP_ALL "a", sizeof DROP_ALL), 0);
+        *fields[i] = 0;
+        add_part("b", true, true);
+        EXPECT_TEXT(sent_at(0), "b");
+    }
     close_client();
 }
 
@@ -149,7 +178,7 @@ TEST(replies, a_closing_session_does_not_wait_for_the_rest_of_a_reply)
 {
     open_client();
     add_reply("a", 0);
-    add_part("b", false, 3);
+    add_part("b", false, true);
     add_message("X", true);
     client->closing = true;
     core_flush_clients(fixture.core);

@@ -1,6 +1,7 @@
 /* Tests of client-side caching: what is told, to whom, in which order, and that no copy stays stale. */
 #include "node/monitoring/wait_view.h"
 #include "node/pubsub/tracking/tracking_inner.h"
+#include "node/pubsub/tracking/tracking_remote.h"
 #include "storage/base/prng.h"
 #include "tests/node/comers.h"
 
@@ -318,6 +319,54 @@ TEST(tracking, a_script_whose_reads_are_not_all_reported_empties_the_cache)
     core_at(&trio, 0)->peers->self_level = WIRE_LEVEL_CHUNKS;
     trio_run(&trio, 300);
     EXPECT_TEXT(trio_ask(&trio, 1, READ_A, 100), ":0\r\n" DROP_ALL);
+    trio_close(&trio);
+}
+
+TEST(tracking, a_script_whose_report_was_dropped_is_repeated_before_its_reply)
+{
+    struct trio trio;
+    open_follower(&trio, "CLIENT TRACKING ON\r\n");
+    struct core *core = core_at(&trio, 0);
+    struct peer *origin = peers_find(core->peers, trio.members[1].core->peers->self.node_id);
+    EXPECT_TEXT(trio_ask(&trio, 1, READ_A, 100), ":0\r\n");
+    struct session *proxy = LIST_ITEM(core->proxies->all.next, struct session, all);
+
+    /* The send queue is full for a report, and has drained by the time of the reply. */
+    const uint64_t size = origin->out.size;
+    (void)buf_extend(&origin->out, PEER_QUEUE_SIZE_MAX + 1);
+    tracking_remote_report_read(core, proxy, 0, slice_text("b"));
+    origin->out.size = size;
+    const uint64_t forwarded_count = core->stats.forwarded_in_total;
+    const uint64_t close_count = trio.closes;
+    say(&trio, 1, READ_A);
+    for (int i = 0; i < 100 && trio.closes == close_count; i++) trio_run(&trio, 1);
+    EXPECT_TEXT(heard(&trio, 1), "");
+
+    /* The origin repeats the script, which reports its reads again. */
+    cut_far(&trio, 0, 1);
+    trio_run(&trio, 1000);
+    EXPECT_TEXT(heard(&trio, 1), ":0\r\n");
+    EXPECT_EQ(core->stats.forwarded_in_total, forwarded_count + 2);
+    EXPECT_TEXT(trio_ask(&trio, 0, "SET a 1\r\n", 150), OK_TEXT);
+    EXPECT_TEXT(heard(&trio, 1), DROP("a"));
+    trio_close(&trio);
+}
+
+TEST(tracking, a_resp2_invalidation_overtakes_each_confirmation_but_the_first)
+{
+    struct trio trio;
+    trio_open(&trio);
+    (void)trio_ask(&trio, 0, "PING\r\n", 5);
+    for (int i = 0; i < 2; i++) {
+        trio.members[2].is_frozen = true;
+        EXPECT_TEXT(trio_ask(&trio, 0, i == 0 ? "SUBSCRIBE a\r\n" : "SUBSCRIBE b\r\n", 5), "");
+        tracking_deliver(core_at(&trio, 0), trio.members[0].client.session, slice_text(""), 0);
+        trio_run(&trio, 5);
+        EXPECT_TEXT(heard(&trio, 0), i == 0 ? "" : MESSAGE "$-1\r\n");
+        thaw(&trio, 2);
+        trio_run(&trio, 50);
+        EXPECT_TRUE(strstr(heard(&trio, 0), "\r\n" MESSAGE) != NULL);
+    }
     trio_close(&trio);
 }
 

@@ -228,12 +228,12 @@ static bool is_inside_reply(const struct session *session)
     return session->replies.is_inside_reply;
 }
 
-TEST(twopc_tracking, long_reply_in_slices_first_empties_the_cache)
+TEST(twopc_tracking, invalidation_overtakes_a_long_reply_in_slices)
 {
     struct sim *sim = begin(82);
     struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 16000,
                                                         is_inside_reply);
-    EXPECT_TEXT(receive(cache), INVALIDATE "_\r\n");
+    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     scenario_end(sim);
@@ -256,8 +256,44 @@ TEST(twopc_tracking, routed_reply_empties_the_cache_only_if_it_is_too_long_to_ho
 {
     struct sim *sim = begin(83);
     struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
-    EXPECT_FALSE(empties_cache(cache, 600000));
+    struct core *core = sim->nodes[0].core;
+    EXPECT_FALSE(empties_cache(cache, 3000000));
+    core->sessions->output_limits.messages += output_limit_max(core) / 2; /* As if for others. */
     EXPECT_TRUE(empties_cache(cache, 1500000));
+    core->sessions->output_limits.messages -= output_limit_max(core) / 2;
+    scenario_end(sim);
+}
+
+static bool is_write_blocked(const struct session *session)
+{
+    return session->write_blocked;
+}
+
+/* Keys that are too long for the channel's record become an invalidation of all keys. */
+TEST(twopc_tracking, invalidation_overtakes_a_complete_reply_that_fills_its_channel)
+{
+    struct sim *sim = begin(85);
+    struct core *core = sim_core(sim, PARTICIPANT, 0)->core;
+    struct sim_session *cache = connect_cache(sim, 0, "CLIENT TRACKING ON");
+    static const char key[70 * KIB] = "q";
+    for (uint32_t i = 0; i < 2; i++) {
+        struct buf keys = {0};
+        fill(cache);
+        sim_session_send(cache, "EVAL_RO \"return ('x'):rep(3000000)\" 1 p");
+        RUN_UNTIL(sim, has_session(core, is_write_blocked))
+        resp_put_bulk(&keys, slice_of(key, i == 0 ? 1 : sizeof key));
+        tracking_send(core, LIST_ITEM(core->tracking->trackers.next, struct tracker, all),
+                      buf_slice(&keys), 1);
+        buf_close(&keys);
+
+        bool has_overtaken = false;
+        const char *reply = receive(cache);
+        for (; starts_with(reply, INVALIDATE); reply = receive(cache))
+            has_overtaken |= starts_with(reply,
+                                         i == 0 ? INVALIDATE "*1\r\n" ONE(q) : INVALIDATE "_");
+        EXPECT_TRUE(has_overtaken);
+        EXPECT_TRUE(starts_with(reply, "$3000000"));
+    }
     scenario_end(sim);
 }
 

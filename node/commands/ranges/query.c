@@ -9,7 +9,6 @@
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/pubsub/tracking/tracking.h"
-#include "node/replication/bus/channel.h"
 #include "node/replication/readindex.h"
 #include "node/resp/slot.h"
 #include "node/runtime/context.h"
@@ -827,13 +826,13 @@ static enum query_result run_slice(struct query *query, struct eval *eval, int64
     return result;
 }
 
-/* Invalidations cannot pass a reply that fills a router's channel, even if it is complete. */
-static void add_slice(struct core *core, struct session *session, bool is_last)
+static void add_slice(struct core *core, struct session *session, bool is_done)
 {
-    STATIC_CHECK(CHANNEL_WINDOW_SIZE <= OUT_PAUSE_SIZE, "a held reply does not pause its query");
-    /* A muted slice is dropped, and leaves no reply open. */
-    replies_add_part(core, session, is_last || session->mute != SESSION_REPLIES,
-                     tracking_is_listening(session) ? CHANNEL_WINDOW_SIZE : 0);
+    STATIC_CHECK(OUT_PAUSE_SIZE >= OUTPUT_PAUSE_SIZE / 2, "see output_limit_extend()");
+    /* A muted slice is dropped, and leaves no reply open. A truncated reply stays open, because the client would take
+     * a push message for its next element. */
+    const bool is_last = (is_done && !session->closing) || session->mute != SESSION_REPLIES;
+    replies_add_part(core, session, is_last, tracking_is_listening(session));
 }
 
 bool query_takes(const struct session *session, const struct command *command,

@@ -6,9 +6,11 @@
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/pubsub/tracking/tracking_remote.h"
+#include "node/replication/bus/channel.h"
 #include "node/runtime/context.h"
 #include "node/session/client_id.h"
 #include "node/session/session.h"
+#include "node/session/session_route.h"
 #include "node/session/sessions.h"
 #include "node/session/user.h"
 #include "storage/base/mem.h"
@@ -42,10 +44,10 @@ struct tracker *tracking_of(const struct session *session)
 bool tracking_is_listening(const struct session *session)
 {
     const struct tracker *tracker = tracking_of(session);
-    if (tracker == NULL) return false;
-    return session->client.is_routed ||
-           (session->protocol == 3 &&
-            (tracker->redirect == 0 || tracker->redirect == session->client.id));
+    if (session->client.is_routed)
+        return tracker != NULL && !channel_can_invalidate(session->connection);
+    return session->protocol == 3 &&
+           (session->replies.is_redirect_target || (tracker != NULL && tracker->redirect == 0));
 }
 
 struct tracker *tracking_start(struct core *core, struct session *session)
@@ -175,6 +177,22 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     return NULL;
 }
 
+/* The router holds a long reply until it is complete, so a copy of the invalidation can still overtake it there. */
+static void bypass_channel(const struct session *routed, struct slice keys, uint64_t message_size)
+{
+    const struct replies *replies = &routed->replies;
+    struct channel *channel = routed->connection;
+    if (!channel_can_invalidate(channel)) return;
+
+    /* A burst of invalidations is no reason for copies, which would only lengthen it. */
+    const uint64_t unsent_size = session_end(routed) - routed->sent;
+    const uint64_t reply_size = unsent_size > replies->invalidation_size
+                                    ? unsent_size - replies->invalidation_size
+                                    : 0;
+    if (replies->is_open || channel_would_delay(channel, reply_size, message_size))
+        channel_invalidate(channel, keys);
+}
+
 void tracking_deliver(struct core *core, struct session *listener, struct slice keys,
                       uint64_t count)
 {
@@ -197,7 +215,16 @@ void tracking_deliver(struct core *core, struct session *listener, struct slice 
         resp_put_array(&message, count);
         buf_append(&message, keys.data, keys.size);
     }
-    send_to(core, listener, &message, protocol == 3);
+    if (listener->client.is_routed)
+        bypass_channel(listener, count > 0 ? keys : slice_text(""), message.size);
+    send_to(core, listener, &message, true);
+}
+
+/* A client that is being recalled from another thread also has an open reply, but only for a moment. */
+static bool is_streaming(const struct session *listener)
+{
+    return listener->protocol == 3 && replies_is_streaming(&listener->replies) &&
+           (listener->route == NULL || !listener->route->is_pipe);
 }
 
 void tracking_send(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count)
@@ -212,6 +239,9 @@ void tracking_send(struct core *core, struct tracker *tracker, struct slice keys
     /* Another user may not be allowed to know these names. */
     const bool sees_keys = listener->is_unrestricted || listener->user == tracker->session->user;
     tracking_deliver(core, listener, keys, sees_keys ? count : 0);
+    /* Another connection can fill the cache during the reply, so only a disconnection empties it in time. */
+    if (listener != tracker->session && is_streaming(listener))
+        listener->replies.blocks_redirect = true;
 }
 
 static void invalidate_client_key(struct core *core, struct tracker *tracker, struct slice key)

@@ -122,7 +122,7 @@ void tracking_close(struct core *core); /* Call after all sessions are closed. *
 
 /* Returns NULL if tracking is off. */
 struct tracker *tracking_of(const struct session *session);
-/* True if the session gets the invalidations of its reads between its own replies. */
+/* True if the session gets invalidations, and a partly sent reply would delay them. */
 bool tracking_is_listening(const struct session *session);
 /* Enables tracking if it is off. */
 struct tracker *tracking_start(struct core *core, struct session *session);

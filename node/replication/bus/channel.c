@@ -12,7 +12,8 @@
 
 #define RECORD_HEADER_SIZE 13u
 #define OPTIONS_SIZE 4u
-#define DATA_SIZE_MAX (64u * KIB) /* Channels take turns in pieces of this size. */
+#define DATA_SIZE_MAX (64u * KIB)         /* Channels take turns in pieces of this size. */
+#define INVALID_KEYS_SIZE_MAX (60u * KIB) /* Beyond this, all keys are invalidated. */
 #define CREDIT_SIZE (CHANNEL_WINDOW_SIZE / 4u)
 /* An empty buffer keeps room for a pipeline until channel_trim(). */
 #define BUSY_KEPT_SIZE (16u * KIB)
@@ -51,6 +52,7 @@ static void destroy(struct channel *channel)
     list_remove(&channel->pending);
     buf_close(&channel->login);
     buf_close(&channel->wait);
+    buf_close(&channel->invalid_keys);
     buf_close(&channel->in);
     mem_free(channel);
 }
@@ -227,6 +229,46 @@ void channel_report_wait(struct channel *channel, struct slice report)
     mark_dirty(channel);
 }
 
+bool channel_can_invalidate(const struct channel *channel)
+{
+    return channel->mux != NULL && channel->mux->reads_waits;
+}
+
+bool channel_would_delay(const struct channel *channel, uint64_t ahead_size, uint64_t size)
+{
+    ahead_size += channel_backlog(channel);
+    return ahead_size >= DATA_SIZE_MAX || ahead_size + size > channel->credit;
+}
+
+/* Flow control does not cover invalidations, so both ends bound them by merging. */
+static void merge_invalidation(struct channel *channel, struct slice keys)
+{
+    struct buf *merged = &channel->invalid_keys;
+    const bool was_all = channel->has_invalidation && merged->size == 0;
+    channel->has_invalidation = true;
+    if (was_all || keys.size == 0 || merged->size + keys.size > INVALID_KEYS_SIZE_MAX) {
+        buf_close(merged);
+    } else {
+        buf_append(merged, keys.data, keys.size);
+    }
+}
+
+void channel_invalidate(struct channel *channel, struct slice keys)
+{
+    CHECK(channel_can_invalidate(channel));
+    merge_invalidation(channel, keys);
+    mark_dirty(channel);
+}
+
+bool channel_take_invalidation(struct channel *channel, struct buf *keys)
+{
+    if (!channel->has_invalidation) return false;
+    *keys = channel->invalid_keys;
+    channel->invalid_keys = (struct buf){0};
+    channel->has_invalidation = false;
+    return true;
+}
+
 struct slice channel_input(const struct channel *channel)
 {
     if (channel->in.size == 0) return slice_of("", 0);
@@ -317,6 +359,11 @@ void channel_encode(struct channel *channel, struct buf *out)
         put_record(channel, CHANNEL_RECORD_WAIT, buf_slice(&channel->wait), out);
         buf_close(&channel->wait);
     }
+    if (channel->has_invalidation && channel->is_accepted) {
+        put_record(channel, CHANNEL_RECORD_INVALIDATE, buf_slice(&channel->invalid_keys), out);
+        buf_close(&channel->invalid_keys);
+        channel->has_invalidation = false;
+    }
     encode_data(channel, out);
     if (channel_backlog(channel) > 0) return;
     if (channel->last_record != 0) {
@@ -397,6 +444,10 @@ bool channel_decode(struct core *core, struct channel_mux *mux, struct reader *r
         break;
     case CHANNEL_RECORD_WAIT:
         return !channel->is_accepted && wait_state_receive(channel->session, payload, core->now_ms);
+    case CHANNEL_RECORD_INVALIDATE:
+        if (channel->is_accepted) return false;
+        merge_invalidation(channel, payload);
+        break;
     case CHANNEL_RECORD_CREDIT:
         if (payload.size != 4) return false;
         channel->credit += get_u32(payload.data);

@@ -48,6 +48,8 @@ bool channel_ticket(struct channel *channel, uint64_t *ticket);
 #define CHANNEL_WINDOW_SIZE (256u * KIB)
 struct slice channel_input(const struct channel *channel);
 void channel_consume(struct channel *channel, uint64_t size);
+/* Gives the @keys of all calls of channel_invalidate() that have arrived. False: there are none. */
+bool channel_take_invalidation(struct channel *channel, struct buf *keys);
 
 /* ---- the far end (node/server/upstream.h) ---- */
 
@@ -78,6 +80,12 @@ void channel_refuse(struct channel *channel); /* Frees it. */
 uint64_t channel_offer(struct channel *channel, struct slice bytes);
 /* Sends what the session waits for (node/session/wait_state.h), ahead of the backlog. */
 void channel_report_wait(struct channel *channel, struct slice report);
+/* False if the channel has ended, or if its opener runs release 0.5 or older. */
+bool channel_can_invalidate(const struct channel *channel);
+/* True if a message of @size bytes, behind the backlog and @ahead_size more, must wait for credit or other channels. */
+bool channel_would_delay(const struct channel *channel, uint64_t ahead_size, uint64_t size);
+/* Invalidates @keys in the client's cache, ahead of the backlog. They are bulk strings; empty: all keys. */
+void channel_invalidate(struct channel *channel, struct slice keys);
 /* Makes channel_next_event() return the channel, or wakes its client. */
 void channel_notify(struct channel *channel);
 

@@ -19,8 +19,9 @@ enum channel_record {
     CHANNEL_RECORD_EOF,
     CHANNEL_RECORD_CLOSE,
     CHANNEL_RECORD_REFUSE,
-    CHANNEL_RECORD_CANCEL, /* u8 enum departure_kind; from WIRE_LEVEL_CHUNKS on */
-    CHANNEL_RECORD_WAIT,   /* wait_state_encode(); only if the mux reads_waits */
+    CHANNEL_RECORD_CANCEL,     /* u8 enum departure_kind; from WIRE_LEVEL_CHUNKS on */
+    CHANNEL_RECORD_WAIT,       /* wait_state_encode(); only if the mux reads_waits */
+    CHANNEL_RECORD_INVALIDATE, /* See channel_invalidate(); only if the mux reads_waits */
 };
 
 struct channel_mux {
@@ -32,7 +33,7 @@ struct channel_mux {
     uint64_t id;
     bool is_dialer; /* This core opens the channels. */
     bool owes_message;
-    bool reads_waits; /* The peer knows CHANNEL_RECORD_WAIT. */
+    bool reads_waits; /* The peer knows CHANNEL_RECORD_WAIT and CHANNEL_RECORD_INVALIDATE. */
     uint64_t next_channel_id;
     uint64_t sent_count, received_count;   /* Messages. */
     uint64_t sent_size, acknowledged_size; /* Bytes sent, and those that the peer has received. */
@@ -62,8 +63,10 @@ struct channel {
     struct buf wait;        /* A report to be sent. */
     struct buf in, out;
     uint64_t in_start, out_start;
-    uint64_t credit;        /* Bytes that may be sent. */
-    uint64_t consumed_size; /* Not yet returned as credit. */
+    uint64_t credit;         /* Bytes that may be sent. */
+    uint64_t consumed_size;  /* Not yet returned as credit. */
+    bool has_invalidation;   /* One is to be sent, or was received and not taken. */
+    struct buf invalid_keys; /* Its keys; empty: all. */
 };
 
 struct channels {

@@ -40,6 +40,7 @@ static enum listener prepare_listener(struct core *core, struct session *session
     if (!is_unrestricted &&
         (session->user == NULL || !slice_equal(user, slice_text(login_name(session)))))
         return LISTENER_DENIED;
+    session->replies.is_redirect_target = true;
     if (core->shard->is_sharded) {
         (void)push_of(session); /* Prevents a handoff, during which messages would wait. */
         router_recall(core);

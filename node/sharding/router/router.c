@@ -144,9 +144,19 @@ bool router_is_stalled(struct router_client *client, uint64_t room)
 NOINLINE void router_add_part(struct router_client *client, bool is_last, bool is_mute)
 {
     client->route.is_streaming = !is_last;
-    /* Up to this size, a held reply does not stall the router. */
     replies_add_part(client->router->core, client->session, is_last || is_mute,
-                     tracking_is_listening(client->session) ? OUTPUT_PAUSE_SIZE : 0);
+                     !client->route.is_pipe && tracking_is_listening(client->session));
+}
+
+/* Passes on the invalidations that have bypassed the channel's flow control. */
+static void relay_urgent(struct router_client *client, struct router_upstream *upstream)
+{
+    struct tracker *tracker = tracking_of(client->session);
+    struct buf keys;
+    if (tracker == NULL || !channel_take_invalidation(upstream->channel, &keys)) return;
+    tracking_send(client->router->core, tracker, buf_slice(&keys),
+                  reply_count_strings(buf_slice(&keys)));
+    buf_close(&keys);
 }
 
 static NOINLINE void serve_invalidations(struct router_client *client)
@@ -155,6 +165,7 @@ static NOINLINE void serve_invalidations(struct router_client *client)
     ROUTER_EACH(shard, client->connected) {
         struct router_upstream *upstream = client->upstreams[shard];
         const bool is_idle = upstream->pending_count == 0;
+        relay_urgent(client, upstream);
         const enum router_input input = router_upstream_read(
             client, upstream, is_idle ? READ_WHOLE : READ_PUSHES, &bytes);
         if (is_idle && input != INPUT_NONE) router_upstream_close(client, upstream);

@@ -162,9 +162,7 @@ static NOINLINE void relay_invalidation(struct router_client *client, struct sli
         return;
     const uint64_t count = reply_read_number(&reader, RESP_ARRAY); /* 0 for null: all keys. */
     const struct slice keys = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
-    for (uint64_t i = 0; i < count && !reader.bad; i++)
-        (void)reply_read_string(&reader, RESP_BULK); /* Only validated. */
-    invalidate(client, keys, reader.bad ? 0 : count);
+    invalidate(client, keys, !reader.bad && reply_count_strings(keys) == count ? count : 0);
 }
 
 void router_upstream_peek(struct router_client *client, struct router_upstream *upstream)
