@@ -143,6 +143,22 @@ TEST(mixed_exemption, an_older_write_across_shards_moves_the_queue_without_a_com
     assert_false(IS_EXEMPT(DELAY, .op = waiter));
 }
 
+TEST(mixed_exemption, an_older_script_that_reads_moves_the_queue_only_after_an_upgrade)
+{
+    reset();
+    struct mixed_op *writer = add_commit(KEY_A, 1);
+    struct mixed_op *script = add("mget k", KEY_A | KEY_B, SHARD_0 | SHARD_1);
+    const struct mixed_op *waiter = add("mget k", KEY_A | KEY_B, SHARD_0 | SHARD_1);
+    script->sent_ms = writer->committed_ms = writer->answered_ms = 2;
+    script->wrapper = MIXED_SCRIPT;
+    assert_false(IS_EXEMPT(DELAY, .op = waiter));
+
+    writer->wrapper = MIXED_MULTI;
+    assert_true(IS_EXEMPT(DELAY, .op = waiter));
+    script->wrapper = MIXED_MULTI;
+    assert_false(IS_EXEMPT(DELAY, .op = waiter));
+}
+
 TEST(mixed_exemption, a_pipelined_command_arrives_after_its_predecessor)
 {
     reset();
@@ -309,6 +325,20 @@ TEST(mixed_exemption, a_skipped_write_needs_a_cause_of_its_own)
 
     op->causes.full_budgets = 0;
     skipped->causes.shards = SHARD_1;
+    assert_true(IS_EXEMPT(SKIPS, .op = op, .earlier = skipped));
+}
+
+TEST(mixed_exemption, a_write_can_time_out_after_its_client_has_left)
+{
+    reset();
+    mixed.features.is_ordered = true;
+    sim.nodes[0].config.queue_timeout_ms = 200;
+    const struct mixed_op *skipped = add("set k v", KEY_A, SHARD_0);
+    struct mixed_op *op = add("set k v", KEY_B, SHARD_0);
+    op->executed_at = (SENT_MS + 100) * SIM_MS;
+    assert_false(IS_EXEMPT(SKIPS, .op = op, .earlier = skipped));
+
+    op->executed_at = (SENT_MS + 200) * SIM_MS;
     assert_true(IS_EXEMPT(SKIPS, .op = op, .earlier = skipped));
 }
 

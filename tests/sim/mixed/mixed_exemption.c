@@ -68,7 +68,7 @@ static bool has_outage(const struct mixed_anomaly *anomaly)
 static bool reaches_queue_timeout(const struct mixed *mixed, uint64_t waited_ms)
 {
     const uint64_t timeout_ms = mixed->sim->nodes[0].config.queue_timeout_ms;
-    return waited_ms >= timeout_ms - timeout_ms / 10;
+    return timeout_ms != 0 && waited_ms >= timeout_ms - timeout_ms / 10;
 }
 
 static bool has_outlasted_queue_timeout(const struct mixed_anomaly *anomaly)
@@ -321,7 +321,7 @@ static uint64_t upgraded_keys(const struct mixed *mixed, const struct mixed_op *
     uint64_t keys = 0;
     for (uint32_t id = 0; id < reader->id; id++) {
         const struct mixed_op *writer = mixed_op_at(mixed, id);
-        if (writer->part_count > 1 && writer->committed_ms != MIXED_NEVER &&
+        if (writer->wrapper != MIXED_ALONE && writer->committed_ms != MIXED_NEVER &&
             writer->committed_ms >= reader->sent_ms)
             keys |= mixed_request_written_keys(writer);
     }
@@ -332,10 +332,11 @@ static uint64_t upgraded_keys(const struct mixed *mixed, const struct mixed_op *
 static bool has_older_update_lock_ended(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
-    for (uint32_t id = 0; id < anomaly->op->pipeline_first; id++) {
+    const uint32_t older_count = anomaly->op->pipeline_first;
+    for (uint32_t id = 0; id < older_count; id++) {
         const struct mixed_op *other = mixed_op_at(mixed, id);
-        if (other->answered_ms != MIXED_NEVER && has_control_flow(other) &&
-            is_rival(mixed, anomaly->op, other) && may_span_shards(mixed, other) &&
+        if (has_control_flow(other) && other->answered_ms != MIXED_NEVER &&
+            may_span_shards(mixed, other) && is_rival(mixed, anomaly->op, other) &&
             (upgraded_keys(mixed, other) & awaited_keys(anomaly->op)) != 0)
             return true;
     }
