@@ -95,11 +95,13 @@ struct net {
     /* Users. The host keeps @job until it is done. */
     void (*hash)(void *context, struct password_work *job);
     /* These may be NULL: what nobody can guess; an event for the audit log, as fields of a JSON object; memory holds
-     * secrets from here on; aclfile is read again, or @message says why not. */
+     * secrets from here on. */
     void (*random)(void *context, uint8_t *bytes, uint64_t size);
     void (*audit_log)(void *context, const char *fields);
     void (*keep_secret)(void *context);
-    bool (*load_users)(void *context, char *message);
+    /* Reads aclfile again; may be NULL. @ticket is 0 at first. ERR_AGAIN: call again later with the same @ticket, or
+     * give up. Other errors come with a @message. */
+    enum err (*load_users)(void *context, uint64_t *ticket, char *message);
     /* NULL unless the node runs as redis-server. Makes temporary data permanent, or @message says why it cannot. */
     bool (*save)(void *context, char *message);
     /* Likewise. Stops the node. The client sees the end of @connection (may be NULL) only at exit. */

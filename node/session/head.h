@@ -5,12 +5,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* WAIT, and other commands that wait for other nodes. */
+/* WAIT, and other commands that wait for other nodes or for the host. */
 struct head_acks {
     bool is_begun;
-    uint32_t fanout;   /* The number of its call (node/replication/fanout.h); 0: none. */
-    uint64_t batch;    /* When this batch is applied, so are all earlier writes of the session. */
-    uint64_t index;    /* Log index that followers must reach; 0: not known yet. */
+    uint32_t fanout; /* The number of its call (node/replication/fanout.h); 0: none. */
+    uint64_t batch;  /* When this batch is applied, so are all earlier writes of the session. */
+    union {
+        uint64_t index;  /* Log index that followers must reach; 0: not known yet. */
+        uint64_t ticket; /* For net.load_users. */
+    };
     uint64_t until_ms; /* Deadline of the reply. */
 };
 

@@ -61,8 +61,9 @@ int open(const char *path, int flags, int mode)
 {
     char marker[4200];
     snprintf(marker, sizeof marker, "%s.hangs", path);
-    for (int i = 0; i < 3000 && access(marker, F_OK) == 0; i++) usleep(100000);
-    return (int)syscall(SYS_openat, -100 /* AT_FDCWD */, path, flags, mode);
+    const int file = (int)syscall(SYS_openat, -100 /* AT_FDCWD */, path, flags, mode);
+    for (int i = 0; file >= 0 && i < 3000 && access(marker, F_OK) == 0; i++) usleep(100000);
+    return file;
 }
 
 int open64(const char *path, int flags, int mode)

@@ -230,13 +230,62 @@ class Watchdog(Case):
             marker.touch()
 
         node.process.send_signal(signal.SIGHUP)
-        for _ in range(2):
-            self.assertIn("the users are unchanged", outcome(node, ["ACL", "LOAD"]))
+        self.assertIn("within 30 s, so the users are unchanged", outcome(node, ["ACL", "LOAD"]))
         self.assertEqual([b"default"], node.call("ACL", "USERS"))
         for marker in markers:
             marker.unlink()
         wait_until("the reload ends", lambda: b"added" in node.call("ACL", "USERS"))
         wait_until("ACL LOAD works", lambda: "OK" in outcome(node, ["ACL", "LOAD"]))
+
+
+class SlowAclFile(Case):
+    USERS = "user default on nopass ~* +@all\n"
+
+    def setUp(self):
+        cluster = Cluster(1)
+        (self.node,) = cluster.nodes
+        self.path = self.node.options["aclfile"] = Path(cluster.directory, "users")
+        self.path.write_text(self.USERS)
+        self.start(cluster)
+        self.path.write_text(self.USERS + "user old on nopass")
+        self.path.with_suffix(".hangs").touch()
+
+    def load(self):
+        client = self.enterContext(self.node.client(60))
+        client.id = client.call("CLIENT", "ID")
+        client.send("ACL", "LOAD")
+        wait_until("it has waited for a second", lambda: re.search(
+            rb"wait=disk_read wait-ms=\d{4}", self.node.call("CLIENT", "LIST", "ID", client.id)))
+        return client
+
+    def finish(self, later):
+        """The read that hangs still gets the old file."""
+        self.path.unlink()
+        self.path.write_text(self.USERS + later)
+        self.path.with_suffix(".hangs").unlink()
+
+    def test_each_call_gets_a_read_that_began_after_it(self):
+        clients = [self.load() for _ in range(3)]
+        self.assertIn("not allowed inside a transaction", outcome(self.node, ["MULTI"], ["ACL", "LOAD"], ["EXEC"]))
+        self.finish("user new on nopass")
+        self.assertEqual(["OK"] * 3, [client.read() for client in clients])
+        self.assertEqual([b"default", b"new"], self.node.call("ACL", "USERS"))
+
+    def test_the_read_of_a_closed_connection_is_not_applied(self):
+        self.node.call("CLIENT", "KILL", "ID", self.load().id)
+        self.finish("nonsense")
+        self.assertIn("ERR aclfile", outcome(self.node, ["ACL", "LOAD"]))
+        self.assertEqual([b"default"], self.node.call("ACL", "USERS"))
+
+    def test_a_client_that_does_not_wait_for_the_reply_still_loads(self):
+        self.load().close()
+        self.finish("")
+        wait_until("the user exists", lambda: b"old" in self.node.call("ACL", "USERS"))
+
+    def test_a_shutdown_does_not_wait_for_the_file(self):
+        self.load()
+        self.node.process.terminate()
+        self.assertEqual(0, self.node.wait_exit(20))
 
 
 class Bundle(Case):

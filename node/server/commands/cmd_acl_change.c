@@ -14,6 +14,7 @@
 
 #define NAMES_MAX 1024u                    /* The most users in one DELUSER. */
 #define PLAIN_MAX (2 * USER_PASSWORDS_MAX) /* Passwords added or removed by one SETUSER. */
+#define LOAD_TIMEOUT_MS 30000u
 
 /* ---- on the client's node -------------------------------------------------------------------------------- */
 
@@ -204,10 +205,21 @@ void cmd_acl_load(struct eval *eval)
     const struct net *net = eval->core->net;
     if (eval->core->config->acl_file[0] == 0 || net->load_users == NULL) {
         eval_error(eval, "ERR this node has no option aclfile: its users are in the log");
-    } else if (net->load_users(net->context, message)) {
+        return;
+    }
+
+    struct head_acks *wait = &eval->session->head.acks;
+    if (wait->until_ms == 0) wait->until_ms = eval->core->now_ms + LOAD_TIMEOUT_MS;
+    const enum err err = net->load_users(net->context, &wait->ticket, message);
+    if (err == OK) {
         eval_ok(eval);
-    } else {
+    } else if (err != ERR_AGAIN) {
         eval_errorf(eval, "ERR %s", message);
+    } else if (!eval_defer_local(eval, eval->core->now_ms < wait->until_ms, WAIT_DISK_READ)) {
+        eval_errorf(eval,
+                    "ERR aclfile could not be read within %u s, so the users are unchanged: check "
+                    "its file system, and retry",
+                    LOAD_TIMEOUT_MS / 1000);
     }
 }
 

@@ -17,9 +17,8 @@
 #include "node/server/host/host_net.h"
 #include "node/server/host/host_options.h"
 #include "node/server/host/host_work.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
-
-#define LOAD_WAIT_MS 300u /* For which ACL LOAD may delay the event loop. */
 
 static struct {
     struct config *config;
@@ -28,14 +27,15 @@ static struct {
     bool may_be_exempt;
     bool is_open;                        /* known to be open even before the log is read */
     uint64_t read_count, applied_number; /* See host_auth_file.number. */
-    bool is_load_overdue;                /* The read of an earlier ACL LOAD has not returned. */
 } auth;
 
-struct load {
+/* The read for ACL LOAD. There is one at a time, so that a hung file costs one thread. */
+static struct {
     struct host_work work;
     struct host_auth_file file;
-    bool is_overdue;
-};
+    bool is_held;      /* The file is being read, or waits for a command to apply it. */
+    bool is_unclaimed; /* It already waited at the last host_auth_tick(). */
+} load;
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
 
@@ -155,41 +155,48 @@ static enum err validate_users(bool *is_open, char *message)
     return err;
 }
 
-static void run_load(void *context)
+static void run_load(void *file)
 {
-    struct load *load = context;
-    host_auth_read_file(&load->file);
+    host_auth_read_file(file);
 }
 
-static void load_done(void *context)
+static void release_load(void)
 {
-    struct load *load = context;
-    if (load->is_overdue) auth.is_load_overdue = false;
-    close_file(&load->file);
-    mem_free(load);
+    close_file(&load.file);
+    load.is_held = load.is_unclaimed = false;
 }
 
-/* ACL LOAD may be part of a transaction, which cannot be suspended. So the event loop waits, but only briefly. */
-static bool load_users(void *context, char *message)
+/* A ticket is the number of the first read that begins after the command. Only a waiting command applies a read, so
+ * one that has timed out or lost its client changes nothing later, and the audit log has every change. */
+static enum err load_users(void *context, uint64_t *ticket, char *message)
 {
     const struct host_net *net = context;
-    struct load *load = mem_zero(sizeof *load);
-    load->work = (struct host_work){
-        .name = "ACL LOAD", .run = run_load, .done = load_done, .context = load};
-    host_auth_prepare_file(&load->file);
+    if (*ticket == 0) *ticket = auth.read_count + 1;
+    if (auth.applied_number >= *ticket) return OK;
 
-    if (auth.is_load_overdue || !host_work_start(&load->work, net->loop)) {
-        mem_free(load);
-    } else if (host_work_wait(&load->work, LOAD_WAIT_MS)) {
-        return apply_file(&load->file, NULL, message) == OK;
-    } else {
-        load->is_overdue = auth.is_load_overdue = true;
+    if (load.is_held && load.work.has_run) {
+        /* SIGHUP may have changed the option meanwhile. */
+        const bool is_current = load.file.number >= *ticket &&
+                                strcmp(load.file.path, auth.config->acl_file) == 0;
+        const bool is_applied = is_current && apply_file(&load.file, NULL, message) == OK;
+        release_load();
+        if (is_current) return is_applied ? OK : ERR_INVALID;
     }
-    (void)err_say(ERR_AGAIN, message,
-                  "aclfile could not be read within %u ms, so the users are unchanged: retry, or "
-                  "send SIGHUP, which reads it in the background",
-                  LOAD_WAIT_MS);
-    return false;
+    if (load.work.is_pending) return ERR_AGAIN;
+
+    CHECK(!load.is_held);
+    host_auth_prepare_file(&load.file);
+    load.work = (struct host_work){.name = "ACL LOAD", .run = run_load, .context = &load.file};
+    load.is_held = host_work_start(&load.work, net->loop);
+    if (load.is_held) return ERR_AGAIN;
+    return err_say(ERR_FULL, message,
+                   "no thread could be started to read aclfile, so the users are unchanged: retry");
+}
+
+void host_auth_tick(void)
+{
+    if (load.is_unclaimed) release_load();
+    load.is_unclaimed = load.is_held && load.work.has_run;
 }
 
 void host_auth_reload(const struct config *fresh, struct host_auth_file *file)

@@ -22,6 +22,8 @@ enum err host_auth_listen(uint32_t public_listeners, char *message);
 void host_auth_bind(struct net *net);
 /* Call after @core has started. Keeps @core. Returns ERR_INVALID as above, or ERR_IO. */
 enum err host_auth_start(struct core *core, struct disk *disk, char *message);
+/* Call every few seconds. Wipes the passwords that were read for an ACL LOAD that no longer waits. */
+void host_auth_tick(void);
 
 /* One read of aclfile. */
 struct host_auth_file {

@@ -413,6 +413,7 @@ static void on_log_timer(uv_timer_t *timer)
             .name = "log rotation", .run = follow_log, .context = &redis->daemon};
         (void)host_work_start(&host->log_rotation, timer->loop); /* The timer repeats. */
     }
+    host_auth_tick();
     host_log_report_suppressed();
 }
 

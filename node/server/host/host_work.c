@@ -19,7 +19,6 @@ static void thread_main(void *argument)
     work->run(work->context);
     (void)pthread_mutex_lock(&handles);
     work->has_run = true;
-    CHECK(sem_post(&work->ended) == 0);
     CHECK(uv_async_send(&work->async) == 0);
     (void)pthread_mutex_unlock(&handles);
 }
@@ -34,9 +33,7 @@ static void on_closed(uv_handle_t *handle)
 
 static void on_ended(uv_async_t *async)
 {
-    struct host_work *work = async->data;
     (void)pthread_mutex_lock(&handles);
-    CHECK(sem_destroy(&work->ended) == 0);
     (void)pthread_mutex_unlock(&handles);
     uv_close((uv_handle_t *)async, on_closed);
 }
@@ -50,7 +47,6 @@ bool host_work_start(struct host_work *work, uv_loop_t *loop)
     if (host_thread_create(&work->thread, work->name, HOST_THREAD_STACK_SIZE, thread_main, work) ==
         0) {
         CHECK(pthread_detach(work->thread) == 0); /* A node that stops does not wait for it. */
-        CHECK(sem_init(&work->ended, 0, 0) == 0);
         CHECK(uv_async_init(loop, &work->async, on_ended) == 0);
         work->async.data = work;
         work->has_run = false;
@@ -59,12 +55,6 @@ bool host_work_start(struct host_work *work, uv_loop_t *loop)
     }
     (void)pthread_mutex_unlock(&handles);
     return work->is_pending;
-}
-
-bool host_work_wait(struct host_work *work, uint32_t timeout_ms)
-{
-    if (!work->has_run) host_thread_wait(&work->ended, timeout_ms);
-    return work->has_run;
 }
 
 uint32_t host_work_count(void)

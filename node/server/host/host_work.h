@@ -3,7 +3,6 @@
 #ifndef KV_SERVER_HOST_HOST_WORK_H
 #define KV_SERVER_HOST_HOST_WORK_H
 
-#include <semaphore.h>
 #include <stdbool.h>
 
 #include <uv.h>
@@ -18,17 +17,14 @@ struct host_work {
         void *context); /* On the event loop; may be NULL. It may free or restart the work. */
     void *context;
 
-    bool is_pending; /* From the start until just before `done`. */
-    _Atomic bool has_run;
-    sem_t ended;
+    bool is_pending;      /* From the start until just before `done`. */
+    _Atomic bool has_run; /* `run` has returned, and the event loop may use its results. */
     uv_thread_t thread;
     uv_async_t async;
 };
 
 /* Keeps @work until it is done. False: there is no thread for it, and neither function is called. */
 bool host_work_start(struct host_work *work, uv_loop_t *loop);
-/* Blocks the event loop for at most @timeout_ms. True if `run` has returned; `done` still follows. */
-bool host_work_wait(struct host_work *work, uint32_t timeout_ms);
 /* The pending calls that this thread has started. Its loop cannot be closed before they are done. */
 uint32_t host_work_count(void);
 
