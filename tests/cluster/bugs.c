@@ -1,7 +1,8 @@
 /* bugs.c - preloaded into kvnode, this stands for any bug that a request can reach. A regular expression of a JSON
- * path, or a word of a search, names the bug. */
+ * path, a word of a search, or the user of KV.ONCE names the bug. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -28,7 +29,8 @@ static void trigger(const char *text, size_t size)
     if (IS("segfault")) *(volatile int *)8 = 0;
     if (IS("assertion")) check_failed("file.c", 1, "function", "false");
     if (IS("endless")) compute(300000);
-    if (IS("deadlock")) sleep(300);
+    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    for (int i = 0; IS("deadlock") && i < 2; i++) pthread_mutex_lock(&mutex);
     if (IS("sluggish") || IS("greedy")) compute(500);
     if (IS("greedy") || IS("sudden")) raise(SIGKILL); /* As the OOM killer does. */
     for (int i = 0; IS("overflow") && i < 1 << 20; i++)
@@ -54,6 +56,13 @@ const char *sb_stemmer_stem(void *stemmer, const char *word, int size)
     __typeof__(&sb_stemmer_stem) next = dlsym(RTLD_NEXT, "sb_stemmer_stem");
     trigger(word, (size_t)size);
     return next(stemmer, word, size);
+}
+
+int crypto_hash_sha256(unsigned char *hash, const char *text, unsigned long long size)
+{
+    __typeof__(&crypto_hash_sha256) next = dlsym(RTLD_NEXT, "crypto_hash_sha256");
+    trigger(text, size);
+    return next(hash, text, size);
 }
 
 /* A file is slow to open while it has a sibling whose name ends in ".hangs". */

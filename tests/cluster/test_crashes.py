@@ -153,6 +153,37 @@ class Poison(Case):
             self.assertRegex(outcome(follower, request), "UNCERTAIN|CRASHED")
             self.assertIs(leader, self.expect_one_victim(cluster, follower, request))
 
+    def test_kv_once_and_kv_txn_are_blocked_themselves(self):
+        cluster = self.start(Cluster(3, park=30_000))
+        cluster.leader().call("ACL", "SETUSER", "segfault", "on", "nopass", "~*", "+@all")
+        for commands in ([("AUTH", "segfault", "any"), ("KV.ONCE", "client", 1, "INCR", "counter")],
+                         [("KV.ONCE", "client", 2, "KV.TXN", "THEN", 1, 3, *read("segfault"))]):
+            cluster.wait_connected()
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            self.assertEqual("lost", outcome(leader, *commands))
+            self.assertIs(leader, self.expect_one_victim(cluster, follower, *commands))
+
+    def test_a_request_that_deadlocks_hangs_one_node(self):
+        cluster = self.start(Cluster(3, park=30_000, election_timeout=3000))
+        cluster.wait_connected()
+        for node in cluster.followers():
+            self.assertIn("CRASHED", outcome(node, read("deadlock")))
+            self.assertIn("word", outcome(node, read("w")))
+
+    def test_a_restarted_node_passes_on_a_notice_that_nobody_has(self):
+        cluster = self.start(Cluster(3, park=30_000))
+        leader, followers = cluster.leader(), cluster.followers()
+        self.assertEqual("lost", outcome(leader, read("segfault")))
+        for node in followers:
+            node.kill()
+        for node in followers:
+            node.start()
+        restart(leader)
+        self.assertEqual(3, len(cluster.alive()))
+        for node in followers:
+            wait_until("it knows", lambda node=node: "request_blocked" in outcome(node, ["KV.DOCTOR"]), 30)
+            self.assertIn("CRASHED", outcome(node, read("segfault")))
+
     def test_an_endless_read_hangs_one_node_and_a_slow_one_is_not_blocked(self):
         cluster = self.start(Cluster(3, park=30_000, election_timeout=3000))
         cluster.wait_connected()

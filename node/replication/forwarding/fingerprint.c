@@ -98,8 +98,10 @@ static bool may_block(struct fingerprint_request request)
     const struct command *command = request.command;
     if (traits_has(command, TRAIT_SHARD_PART)) return true;
     if ((command->flags & CMD_INTERNAL) != 0 || command->kind == COMMAND_ACL_CHANGE) return false;
-    /* Scripts have SECRETS_NESTED, but cannot call a command that accepts a password. */
-    if (command->kind == COMMAND_SCRIPT) return true;
+    /* These have SECRETS_NESTED, but cannot call a command that accepts a password. */
+    if (command->kind == COMMAND_SCRIPT || command->kind == COMMAND_KV_TXN ||
+        command->kind == COMMAND_KV_ONCE)
+        return true;
     if (traits_has(command, TRAIT_MANAGES_SCRIPTS))
         return request.count > 1 && !slice_equal_fold(request.args[1], "kill");
     if (traits_has(command, TRAIT_OPERATOR) || command->secrets != 0) return false;

@@ -72,6 +72,15 @@ static void try_step(void (*step)(void))
 
 /* ---- requests that take long ------------------------------------------------------------------ */
 
+/* Keeps the watchdog from waking an idle loop. The read races with the core, so that requests pay nothing for it. A
+ * stale value costs or delays one signal, whose handler looks again. */
+__attribute__((no_sanitize("thread"))) static bool is_in_request(const void *context)
+{
+    const struct host_core *host = context;
+    const volatile struct core *core = host->core;
+    return core->serving != NULL || core->serving_part != NULL;
+}
+
 static void sample_request(void)
 {
     struct fingerprint fingerprint;
@@ -259,5 +268,5 @@ void host_crash_install(void)
 void host_crash_attach(struct host_core *host)
 {
     self.host = host;
-    host_watchdog_sample_with(host != NULL ? SAMPLE_SIGNAL : 0);
+    host_watchdog_sample_with(host != NULL ? SAMPLE_SIGNAL : 0, is_in_request, host);
 }

@@ -1,6 +1,7 @@
 #include "node/server/host/host_watchdog.h"
 
 #include <dirent.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
@@ -10,6 +11,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_thread.h"
@@ -19,7 +21,7 @@
 #define LOOK_MS 100u
 #define STEP_MS 500u      /* Only so much of the time between two looks counts. */
 #define SAMPLE_CPU_MS 50u /* Between two sampling signals. */
-#define STALL_MS 200u     /* See host_watchdog_take_disk_stall(). */
+#define STALL_MS 200u     /* A thread that is blocked for so long has stalled. */
 #define STUCK_DIVISOR 4u  /* Of a limit: until the warning, and for the crash report. */
 #define BEAT_DIVISOR 10u  /* Of the limit: the timer of an idle loop. */
 #define BLOCKED_DIVISOR                                                                            \
@@ -37,13 +39,18 @@ struct stall {
 struct watched {
     const char *name; /* NULL: the thread is not registered. */
     pthread_t thread;
+    pid_t thread_id;
     clockid_t cpu_clock;
+
+    /* Guarded by the mutex. See host_watchdog_sample_with(). */
+    int sample_signal;
+    bool (*is_in_request)(const void *context);
+    const void *sample_context;
 
     /* Written by the thread. */
     _Atomic uint64_t progress;
     _Atomic enum host_activity activity;
     _Atomic(const char *) disk_path, disk_call; /* The call is NULL between two calls. */
-    _Atomic int sample_signal;
     void (*_Atomic task)(void *argument);
     void *task_argument;
 
@@ -74,6 +81,7 @@ void host_watchdog_register(const char *name)
     CHECK(self.name == NULL);
     self.name = name;
     self.thread = pthread_self();
+    self.thread_id = gettid();
     CHECK(pthread_getcpuclockid(self.thread, &self.cpu_clock) == 0);
 
     (void)pthread_mutex_lock(&watchdog.mutex);
@@ -138,9 +146,14 @@ bool host_watchdog_take_disk_stall(void)
     return atomic_exchange(&self.has_disk_stall, false);
 }
 
-void host_watchdog_sample_with(int number)
+void host_watchdog_sample_with(int number, bool (*is_in_request)(const void *context),
+                               const void *context)
 {
+    (void)pthread_mutex_lock(&watchdog.mutex);
     self.sample_signal = number;
+    self.is_in_request = is_in_request;
+    self.sample_context = context;
+    (void)pthread_mutex_unlock(&watchdog.mutex);
 }
 
 const char *host_watchdog_thread_name(void)
@@ -202,6 +215,23 @@ static void warn(const struct watched *watched, const char *disk_call)
     }
 }
 
+/* A thread that waits for a disk or a CPU, or is stopped, has another state than S. Its request is not at fault. */
+static bool sleeps_in_request(const struct watched *watched)
+{
+    if (watched->stall.age_ms < STALL_MS || watched->disk_call != NULL ||
+        !watched->is_in_request(watched->sample_context))
+        return false;
+
+    char path[64];
+    char text[64] = "";
+    (void)snprintf(path, sizeof path, "/proc/self/task/%d/stat", (int)watched->thread_id);
+    const int file = open(path, O_RDONLY | O_CLOEXEC);
+    if (file < 0) return false;
+    const bool is_read = read(file, text, sizeof text - 1) > 0;
+    (void)close(file);
+    return is_read && strstr(text, ") S ") != NULL;
+}
+
 static void measure_cpu(struct watched *watched, uint64_t step_ms)
 {
     struct stall *stall = &watched->stall;
@@ -217,7 +247,8 @@ static void measure_cpu(struct watched *watched, uint64_t step_ms)
     }
 
     const int number = watched->sample_signal;
-    if (number != 0 && cpu_ms >= stall->sampled_cpu_ms + SAMPLE_CPU_MS) {
+    if (number != 0 &&
+        (cpu_ms >= stall->sampled_cpu_ms + SAMPLE_CPU_MS || sleeps_in_request(watched))) {
         stall->sampled_cpu_ms = cpu_ms;
         (void)pthread_kill(watched->thread, number);
     }

@@ -53,8 +53,10 @@ void host_watchdog_end_disk(void);
 /* True if a disk call has blocked the thread noticeably since the last query. */
 bool host_watchdog_take_disk_stall(void);
 
-/* From now on, the thread gets the signal @number repeatedly while it computes without progress. 0: no longer. */
-void host_watchdog_sample_with(int number);
+/* From now on, the thread gets the signal @number repeatedly while it computes without progress, or sleeps without
+ * progress while @is_in_request(@context) holds. The watchdog's thread calls that function. @number 0: no longer. */
+void host_watchdog_sample_with(int number, bool (*is_in_request)(const void *context),
+                               const void *context);
 
 /* The rest is async-signal-safe. */
 const char *host_watchdog_thread_name(void);
