@@ -30,7 +30,7 @@ static void check_blocked(struct core *core)
         doctor_observe(
             core, DOCTOR_BLOCKED, FINDING_WARNING, "", 0,
             "Stop the client that gets the error, and restart the node. The block ends "
-            "5 minutes later, or with `kvctl debug unblock`.",
+            "at most 5 minutes later, or with `kvctl debug unblock`.",
             "A '%s' request has crashed or hung a node. Identical requests fail with CRASHED.",
             entry->fingerprint.name);
         return;

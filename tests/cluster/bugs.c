@@ -33,6 +33,11 @@ static void trigger(const char *text, size_t size)
     for (int i = 0; IS("deadlock") && i < 2; i++) pthread_mutex_lock(&mutex);
     if (IS("sluggish") || IS("greedy")) compute(500);
     if (IS("greedy") || IS("sudden")) raise(SIGKILL); /* As the OOM killer does. */
+    /* An innocent request, during which a node is killed once. */
+    if (IS("unlucky") && unlink(getenv("BUGS_UNLUCKY")) == 0) {
+        compute(500);
+        raise(SIGKILL);
+    }
     for (int i = 0; IS("overflow") && i < 1 << 20; i++)
         *(volatile char *)__builtin_alloca(1024) = 0;
     if (IS("heap")) {

@@ -12,6 +12,7 @@ def infect(cluster):
     subprocess.run(["cc", "-w", "-shared", "-fPIC", "-o", library, os.path.join(os.path.dirname(__file__), "bugs.c")], check=True)
     for node in cluster.nodes:
         node.environment = {"LD_PRELOAD": library, "ASAN_OPTIONS": "verify_asan_link_order=0:handle_segv=0:handle_sigbus=0:handle_sigfpe=0"}
+        node.environment["BUGS_UNLUCKY"] = os.path.join(cluster.directory, "unlucky")
     return cluster
 
 

@@ -141,6 +141,20 @@ class Poison(Case):
         victim = self.expect_one_victim(cluster, cluster.followers()[0], read("greedy"))
         wait_log(victim, "identical requests are blocked")
 
+    def test_a_suspect_is_allowed_in_all_shards_once_its_node_is_back(self):
+        cluster = self.start(ShardedCluster(3, shards=2, park=30_000))
+        cluster.wait_connected()
+        victim, request = cluster.leader(), read("unlucky")
+        Path(cluster.directory, "unlucky").touch()
+        self.assertEqual("lost", outcome(victim, request))
+        victim.wait_exit()
+        for node in cluster.alive():
+            wait_until("all shards know", lambda node=node: node.log().count("identical requests are blocked") >= 2)
+            self.assertIn("CRASHED", outcome(node, request))
+        restart(victim)
+        for node in cluster.nodes:
+            wait_until("it is allowed", lambda node=node: outcome(node, request) == repr([b"[]"]), 30)
+
     def test_a_script_that_crashes_its_node_or_gets_it_killed_is_blocked(self):
         cluster = self.start(Cluster(3, park=30_000))
         script = "for i = 1, ARGV[1] do end return redis.call(unpack(ARGV, 2))"

@@ -19,13 +19,70 @@ static void occupy(struct sim *sim, uint32_t node, bool is_suspect, uint64_t ms)
     sim_run_for(sim, 50);
 }
 
+static uint32_t kill_leader(struct sim *sim, bool is_suspect)
+{
+    const uint32_t victim = sim_leader(sim);
+    occupy(sim, victim, is_suspect, 100);
+    sim_crash(sim, victim, false);
+    return victim;
+}
+
+static void restart(struct sim *sim, uint32_t node)
+{
+    EXPECT_TRUE(sim_start(sim, node));
+    sim_run_for(sim, 8000);
+}
+
+TEST(poison, suspect_is_allowed_once_its_node_is_back)
+{
+    struct sim *sim = scenario_begin(3, 3, 4);
+    const uint32_t victim = kill_leader(sim, true);
+    EXPECT_TEXT(get(sim, victim + 1), CRASHED);
+
+    /* This node forgets the suspect, and depends on leases. */
+    sim_crash(sim, (victim + 1) % 3, false);
+    restart(sim, (victim + 1) % 3);
+    sim_run_for(sim, POISON_MS);
+    for (uint32_t i = 0; i < 100; i++) {
+        EXPECT_EQ(sim->nodes[(victim + 1) % 3].core->poison->count, 1);
+        EXPECT_TEXT(get(sim, victim + 1), CRASHED);
+        sim_run_for(sim, 100);
+    }
+
+    restart(sim, victim);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_TEXT(get(sim, i), NIL);
+    sim_crash(sim, victim, false);
+    sim_run_for(sim, 5000);
+    EXPECT_TEXT(get(sim, victim + 2), NIL);
+    restart(sim, victim);
+    scenario_end(sim);
+}
+
+TEST(poison, suspect_is_allowed_while_a_voter_can_be_lost)
+{
+    struct sim *sim = scenario_begin(5, 5, 5);
+    const uint32_t first = kill_leader(sim, true);
+    sim_run_for(sim, 5000);
+    EXPECT_TEXT(get(sim, first + 1), NIL);
+
+    /* A node that hangs keeps its connections. */
+    const uint32_t second = sim_leader(sim);
+    occupy(sim, second, true, 8000);
+    for (uint32_t i = 0; i < 5; i++) {
+        if (i != first && i != second) EXPECT_TEXT(get(sim, i), CRASHED);
+    }
+    sim_run_for(sim, 16000);
+    EXPECT_TEXT(get(sim, second), NIL);
+    restart(sim, first);
+    scenario_end(sim);
+}
+
 TEST(poison, block_lasts_until_the_node_has_been_back_for_a_while)
 {
     for (uint32_t is_suspect = 0; is_suspect < 2; is_suspect++) {
         struct sim *sim = scenario_begin(3, 3, 1);
-        const uint32_t victim = sim_leader(sim);
-        occupy(sim, victim, is_suspect, 100);
-        sim_crash(sim, victim, false);
+        if (is_suspect) restart(sim, kill_leader(sim, true)); /* The second death confirms it. */
+        const uint32_t victim = kill_leader(sim, is_suspect);
         sim_run_for(sim, POISON_MS + 5000);
         EXPECT_TEXT(get(sim, victim + 1), CRASHED);
         EXPECT_TEXT(scenario_ask(sim, victim, "GET BAD"), NIL);

@@ -3,18 +3,23 @@
 #include "node/engine/shard.h"
 #include "node/metadata/map/shard_map.h"
 #include "node/replication/bus/bus.h"
+#include "node/replication/ping.h"
 #include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
 #include "node/runtime/logger.h"
 #include "raft/peer.h"
 #include "storage/base/check.h"
 
-enum { AT_SIZE = 8, AT_NODE = 16, AT_LEFT = 24, AT_SUSPECT = 28, AT_NAME = 32 };
+enum { AT_SIZE = 8, AT_NODE = 16, AT_LEFT = 24, AT_KIND = 28, AT_NAME = 32 };
 STATIC_CHECK(AT_NAME + FINGERPRINT_NAME_SIZE == POISON_ENTRY_SIZE, "the name ends the entry");
 STATIC_CHECK(POISON_ENTRY_SIZE <= EXIT_POISON_SIZE, "an exit record holds an entry");
 
 #define SPREAD_MS 60000u  /* An entry is passed on again once it has been extended by this much. */
 #define SENDER UINT64_MAX /* In place of a node's id. */
+/* The length of a lease. A restarted replica also has this long to catch up, and to report a crash. */
+#define LEASE_MS 5000u
+#define LEASE_SPREAD_MS 1000u /* Like SPREAD_MS. */
+#define LEASE_HOP_MS 250u /* Each hop shortens a lease, or slow links would renew it in a circle. */
 
 /* ---- the encoding ----------------------------------------------------------------------------- */
 
@@ -25,32 +30,36 @@ void poison_encode(const struct fingerprint *fingerprint, bool is_suspect,
     put_u64(bytes + AT_SIZE, fingerprint->size);
     put_u64(bytes + AT_NODE, SENDER);
     put_u32(bytes + AT_LEFT, POISON_MS);
-    put_u32(bytes + AT_SUSPECT, is_suspect);
+    put_u32(bytes + AT_KIND, is_suspect ? POISON_SUSPECT : POISON_CONFIRMED);
     memcpy(bytes + AT_NAME, fingerprint->name, FINGERPRINT_NAME_SIZE);
 }
 
 static bool decode(const uint8_t *bytes, uint64_t now_ms, struct poison_entry *entry)
 {
+    if (bytes[AT_KIND] > POISON_LEASE) return false;
+
     const uint32_t left_ms = get_u32(bytes + AT_LEFT);
     *entry = (struct poison_entry){
         .fingerprint = {.hash = get_u64(bytes), .size = get_u64(bytes + AT_SIZE)},
         .node = get_u64(bytes + AT_NODE),
         .until_ms = now_ms + (left_ms < POISON_MS ? left_ms : POISON_MS),
-        .is_suspect = bytes[AT_SUSPECT] != 0};
+        .kind = (enum poison_kind)bytes[AT_KIND]};
     for (uint32_t i = 0; i < FINGERPRINT_NAME_SIZE - 1 && bytes[AT_NAME + i] != 0; i++) {
         const uint8_t byte = bytes[AT_NAME + i];
         entry->fingerprint.name[i] = (char)(byte > ' ' && byte <= '~' ? byte : '?');
     }
-    return entry->fingerprint.size > 0 && (!entry->is_suspect || entry->node == SENDER);
+    return entry->fingerprint.size > 0 && (entry->kind != POISON_SUSPECT || entry->node == SENDER);
 }
 
-/* Encodes @entry as a confirmed one about @node. */
+/* Encodes @entry, which is no suspect, as one about @node. */
 static struct slice encode_known(const struct core *core, const struct poison_entry *entry,
                                  uint64_t node, uint8_t bytes[POISON_ENTRY_SIZE])
 {
     poison_encode(&entry->fingerprint, false, bytes);
     put_u64(bytes + AT_NODE, node);
-    put_u32(bytes + AT_LEFT, (uint32_t)(entry->until_ms - core->now_ms));
+    const uint32_t hop_ms = entry->kind == POISON_LEASE ? LEASE_HOP_MS : 0;
+    put_u32(bytes + AT_LEFT, (uint32_t)(entry->until_ms - core->now_ms - hop_ms));
+    put_u32(bytes + AT_KIND, entry->kind);
     return slice_of(bytes, POISON_ENTRY_SIZE);
 }
 
@@ -83,13 +92,25 @@ static void send_to_local_cores(struct core *core, struct slice body)
 static void spread(struct core *core, struct poison_entry *entry)
 {
     uint8_t bytes[POISON_ENTRY_SIZE];
-    if (entry->until_ms < entry->spread_until_ms + SPREAD_MS ||
-        entry->until_ms < core->now_ms + SPREAD_MS)
+    const uint32_t step_ms = entry->kind == POISON_LEASE ? LEASE_SPREAD_MS : SPREAD_MS;
+    if (entry->until_ms < entry->spread_until_ms + step_ms ||
+        entry->until_ms < core->now_ms + step_ms)
         return;
     entry->spread_until_ms = entry->until_ms;
     send_to_peers(core, encode_known(core, entry, entry->node, bytes));
     send_to_local_cores(core,
                         encode_known(core, entry, 0, bytes)); /* Each shard has its own ids. */
+}
+
+/* Only a core that has received @suspect can tell when its block ends. */
+static void renew_lease(struct core *core, struct poison_entry *suspect)
+{
+    struct poison_entry lease = {.kind = POISON_LEASE,
+                                 .fingerprint = suspect->fingerprint,
+                                 .until_ms = suspect->missing_until_ms,
+                                 .spread_until_ms = suspect->spread_until_ms};
+    spread(core, &lease);
+    suspect->spread_until_ms = lease.spread_until_ms;
 }
 
 /* ---- the list --------------------------------------------------------------------------------- */
@@ -105,10 +126,13 @@ static void remove_at(struct core *core, uint32_t at)
 static void add(struct core *core, const struct poison_entry *entry)
 {
     struct poison *poison = core->poison;
+    bool is_logged = false;
     for (uint32_t i = 0; i < poison->count; i++) {
         struct poison_entry *known = &poison->list[i];
-        if (known->is_suspect || known->fingerprint.hash != entry->fingerprint.hash) continue;
-        if (entry->is_suspect) return;
+        if (known->fingerprint.hash != entry->fingerprint.hash) continue;
+        if (known->kind == POISON_CONFIRMED && entry->kind != POISON_CONFIRMED) return;
+        is_logged |= known->is_logged && entry->kind == POISON_LEASE;
+        if (known->kind != entry->kind || entry->kind == POISON_SUSPECT) continue;
         if (entry->until_ms > known->until_ms) known->until_ms = entry->until_ms;
         if (entry->node != 0) known->node = entry->node;
         return;
@@ -118,6 +142,7 @@ static void add(struct core *core, const struct poison_entry *entry)
     if (is_full) remove_at(core, 0);
     struct poison_entry *added = &poison->list[poison->count++];
     *added = *entry;
+    added->is_logged = is_logged;
     /* Entries that displace each other would be new forever, and flood without end. */
     if (is_full) added->spread_until_ms = added->until_ms;
     core->filters |= FILTER_POISON;
@@ -144,25 +169,78 @@ static bool leads(const struct core *core, uint64_t node)
     return core->shard->replica != NULL && replica_leader(core->shard->replica) == node;
 }
 
+static bool has_ended_a_process(const struct poison *poison, uint64_t hash)
+{
+    for (uint32_t i = 0; i < poison->count; i++) {
+        if (poison->list[i].has_ended && poison->list[i].fingerprint.hash == hash) return true;
+    }
+    return false;
+}
+
 /* Returns false if @entry has ended. */
 static bool update(struct core *core, struct poison_entry *entry)
 {
     const struct peer *peer = victim_of(core, entry);
-    if (peer == NULL || peer_process(&peer->identity) != entry->process) {
-        entry->is_suspect = false;
-    } else if (entry->is_suspect && peer->received_count != entry->received_count) {
-        return false;
+    bool is_missing = peer != NULL && !peer->is_connected;
+    if (entry->kind == POISON_SUSPECT && !entry->has_ended) {
+        if (peer == NULL || peer_process(&peer->identity) != entry->process) {
+            if (entry->is_repeated || has_ended_a_process(core->poison, entry->fingerprint.hash))
+                entry->kind = POISON_CONFIRMED;
+            entry->has_ended = true;
+        } else if (peer->received_count != entry->received_count) {
+            return false;
+        }
+        is_missing = true;
+    } else if (entry->kind == POISON_SUSPECT) {
+        /* Once the replica has been back, a later outage has nothing to do with the request. */
+        is_missing = peer != NULL && !peer_is_sound(peer) && entry->missing_until_ms != 0;
     }
+
     /* While that replica is missing, another crash could cost the quorum. */
-    if (peer != NULL && (entry->is_suspect || !peer->is_connected))
-        entry->until_ms = core->now_ms + POISON_MS;
+    if (is_missing) entry->until_ms = core->now_ms + POISON_MS;
+    if (is_missing || peer == NULL) entry->missing_until_ms = core->now_ms + LEASE_MS;
+    if (core->now_ms >= entry->missing_until_ms) entry->missing_until_ms = 0;
     return core->now_ms < entry->until_ms;
+}
+
+static bool is_available(const struct core *core, const struct peer *peer)
+{
+    const struct poison *poison = core->poison;
+    for (uint32_t i = 0; i < poison->count; i++) {
+        const struct poison_entry *entry = &poison->list[i];
+        if (entry->node == peer->identity.node_id && entry->missing_until_ms != 0) return false;
+    }
+    return peer_is_sound(peer) && !ping_is_overdue(core, peer);
+}
+
+static bool can_lose_a_voter(const struct core *core)
+{
+    const struct peers *peers = core->peers;
+    /* A node takes its replicas of other shards with it, and this core does not know their quorums. */
+    if (core->shard->is_sharded) return false;
+
+    uint32_t voter_count = peers->self_votes != 0;
+    uint32_t available_count = peers->self_votes == PEER_VOTES_BOTH && !peers->self_quarantined &&
+                               !peers->self_refused;
+    for (uint32_t i = 0; i < peers->count; i++) {
+        const struct peer *peer = &peers->list[i];
+        voter_count += peer->votes != 0;
+        available_count += peer->votes == PEER_VOTES_BOTH && is_available(core, peer);
+    }
+    return available_count > voter_count / 2 + 1;
+}
+
+static bool is_gone(struct core *core, const struct poison_entry *suspect)
+{
+    const struct peer *peer = victim_of(core, suspect);
+    return suspect->has_ended || peer == NULL || !peer->is_connected;
 }
 
 bool poison_is_active(struct core *core, const struct poison_entry *entry)
 {
-    const struct peer *peer = victim_of(core, entry);
-    if (!entry->is_suspect || peer == NULL || !peer->is_connected) return true;
+    if (entry->kind != POISON_SUSPECT) return true;
+    if (entry->missing_until_ms == 0 || can_lose_a_voter(core)) return false;
+    if (is_gone(core, entry)) return true;
 
     /* A request that is merely slow must not fail, so a suspect counts only once its replica is given up. */
     if (leads(core, entry->node)) return false;
@@ -179,9 +257,14 @@ COLD void poison_tick(struct core *core)
             continue;
         }
 
-        const struct peer *peer = victim_of(core, entry);
-        if (!entry->is_suspect || peer == NULL || !peer->is_connected) spread(core, entry);
-        if (!entry->is_logged && poison_is_active(core, entry)) {
+        if (!poison_is_active(core, entry)) continue;
+        if (entry->kind != POISON_SUSPECT) {
+            spread(core, entry);
+        } else if (is_gone(core, entry)) {
+            renew_lease(core, entry);
+        }
+        if (!entry->is_logged) {
+            const struct peer *peer = victim_of(core, entry);
             entry->is_logged = true;
             logger_write(core, CONFIG_WARN, "request_blocked",
                          "a '%s' request has crashed or hung %s: identical requests are blocked",
@@ -233,11 +316,17 @@ void poison_retract(struct core *core)
 
 void poison_share(struct core *core, struct peer *peer)
 {
+    /* The tick then renews the leases at once. */
+    for (uint32_t i = 0; i < core->poison->count; i++) {
+        struct poison_entry *entry = &core->poison->list[i];
+        if (entry->kind == POISON_SUSPECT) entry->spread_until_ms = 0;
+    }
     poison_tick(core);
     for (uint32_t i = 0; i < core->poison->count; i++) {
         uint8_t bytes[POISON_ENTRY_SIZE];
         const struct poison_entry *entry = &core->poison->list[i];
-        if (!entry->is_suspect) send_to(core, peer, encode_known(core, entry, entry->node, bytes));
+        if (entry->kind == POISON_CONFIRMED)
+            send_to(core, peer, encode_known(core, entry, entry->node, bytes));
     }
 }
 
@@ -252,6 +341,7 @@ COLD enum err poison_receive(struct core *core, const struct wire_frame *frame)
         return ERR_CORRUPT;
 
     if (entry.node == SENDER) entry.node = frame->from;
+    entry.is_repeated = has_ended_a_process(core->poison, entry.fingerprint.hash);
     entry.was_leader = leads(core, frame->from);
     entry.received_ms = core->now_ms;
     entry.received_count = peer->received_count;

@@ -1,14 +1,17 @@
 /* poison.h - keeps a request that has crashed one replica from crashing the others.
  *
  * A replica that crashes sends the request's fingerprint to its peers. They reject equal requests, whoever resends
- * them, until that replica has been back for POISON_MS. A process that is killed or loops forever cannot report, so the
- * host also announces a request as a *suspect* as soon as it occupies the event loop for long. Any later frame of the
- * same process clears a suspect, and a new process confirms it. Once a replica is gone, its entry
- * spreads to all shards.
+ * them, until that replica has been back for POISON_MS. The entry spreads to all shards.
+ *
+ * A process that is killed or hangs cannot report, so the host also announces a request as a *suspect* as soon as it
+ * occupies the event loop for long. Any later frame of the same process clears a suspect. The peers cannot tell the OOM
+ * killer from an operator or a power loss, so they block a suspect only while its replica is missing and the loss of
+ * another could cost a quorum. They extend that block to other shards with short *leases*. A suspect is confirmed once
+ * two processes have ended in it.
  *
  * The body of POISON is empty, or one entry:
  *
- *   0 u64 hash   8 u64 size   16 u64 node; all ones: the sender   24 u32 milliseconds left   28 u32 1: a suspect
+ *   0 u64 hash   8 u64 size   16 u64 node; all ones: the sender   24 u32 milliseconds left   28 u32 poison_kind
  *   32 the command's name, padded with at least one zero */
 #ifndef KV_REPLICATION_FORWARDING_POISON_H
 #define KV_REPLICATION_FORWARDING_POISON_H
@@ -26,14 +29,21 @@
 struct peer;
 struct wire_frame;
 
+enum poison_kind { POISON_CONFIRMED, POISON_SUSPECT, POISON_LEASE };
+
 struct poison_entry {
+    enum poison_kind kind;
     struct fingerprint fingerprint;
     uint64_t node; /* The replica that has crashed; 0: unknown. */
     uint64_t until_ms;
     uint64_t spread_until_ms; /* until_ms when this core last passed the entry on. */
     bool is_logged;
 
-    bool is_suspect;
+    /* The rest is for a suspect. */
+    bool
+        is_repeated; /* An earlier process has ended in the request. That entry may expire first. */
+    bool has_ended;  /* Its process has been replaced or removed. */
+    uint64_t missing_until_ms; /* Until then, its replica does not count toward the quorum. */
     /* The state of that replica when it announced the suspect. */
     bool was_leader;
     uint64_t received_ms, received_count, process;
