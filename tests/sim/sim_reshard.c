@@ -200,6 +200,14 @@ void sim_reshard_start(struct sim *sim)
         sim_fail(sim, "a healthy cluster could not be sharded");
 }
 
+bool sim_reshard_has_slow_reads(const struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->core_count; i++) {
+        if (sim->nodes[i].disk.read_delay != 0) return true;
+    }
+    return false;
+}
+
 void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes, bool has_left)
 {
     static const char *const errors[] = {"-WRONGSHARD", "-CROSSSLOT", "-CLUSTERDOWN",
@@ -215,6 +223,9 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes, bo
         const uint8_t *error = memmem(bytes.data, bytes.size, errors[i], strlen(errors[i]));
         if (error == NULL || (has_left && strcmp(errors[i], "-UNCERTAIN") == 0)) continue;
         const struct slice text = slice_of(error, (uint64_t)(bytes.data + bytes.size - error));
+        if (sim_reshard_has_slow_reads(sim) &&
+            slice_has_prefix(text, slice_text("-UNCERTAIN the change is committed")))
+            continue;
         sim_fail(sim, "client %u receives %.*s", client, (int)text.size, (const char *)text.data);
     }
 }

@@ -31,4 +31,7 @@ void sim_reshard_output(struct sim *sim, uint32_t client, struct slice bytes, bo
 /* Returns true if @error rejects an integer revision because database 0 is split, or about to be. */
 bool sim_reshard_needs_token(const struct sim *sim, struct slice error);
 
+/* True while a fault delays disk reads, and with them the copying of global keys to other shards. */
+bool sim_reshard_has_slow_reads(const struct sim *sim);
+
 #endif

@@ -552,6 +552,7 @@ void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
     causes->has_outage |= has_outage(mixed, op->node, shards, since_ms);
     causes->is_reset |= monitor->client_reset_ms[op->node] >= before(op->sent_ms, SAMPLE_MS);
     causes->has_any_outage |= has_outage(mixed, op->node, ALL_SHARDS, since_ms);
+    causes->has_slow_reads |= sim_reshard_has_slow_reads(mixed->sim);
     causes->shards |= shards;
     if (causes->has_any_outage) collect_outages(mixed, op, since_ms);
     for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {

@@ -76,6 +76,11 @@ static bool has_outlasted_queue_timeout(const struct mixed_anomaly *anomaly)
     return reaches_queue_timeout(anomaly->mixed, anomaly->op->answered_ms - anomaly->op->sent_ms);
 }
 
+static bool has_slow_reads(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->op->causes.has_slow_reads;
+}
+
 static bool has_any_outage(const struct mixed_anomaly *anomaly)
 {
     return anomaly->op->causes.has_any_outage;
