@@ -281,4 +281,11 @@ MUTANTS = [
         " || (awaits_dispatch(waiter) && false);",
         ["test_lock_queue"],
     ),
+    (
+        "reads: dropped snapshots are retried until the last attempt",
+        "node/transactions/planner/planner_read.c",
+        "restart->snapshot_count += restart->read.is_admitted;",
+        "",
+        ["scenarios fallback.a_read_keeps_its_locks"],
+    ),
 ]

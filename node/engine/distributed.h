@@ -48,6 +48,8 @@ struct head_restart {
     uint64_t promoted_ms; /* The time of the first promotion. */
     uint64_t shards;      /* The other shards of its last attempt. */
     uint32_t attempt_count;
+    uint32_t snapshot_count; /* Of an admitted read: the attempts that have opened snapshots. */
+    bool keeps_locks;        /* The read has given up on snapshots. */
     /* How often it has waited too long for a database lock, and the bit of the shard in which it last did. */
     uint32_t long_wait_count;
     uint64_t slow_shard;

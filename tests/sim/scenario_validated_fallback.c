@@ -87,6 +87,30 @@ TEST(fallback, reads_of_many_keys_take_turns)
     scenario_end(sim);
 }
 
+static bool drop_snapshots(struct sim *sim, uint32_t shard)
+{
+    const struct jobs *jobs = jobs_of(sim, shard);
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        if (jobs->list[i]->snapshot != NULL)
+            jobs->list[i]->snapshot->loss = READ_SNAPSHOT_TOO_LARGE;
+    }
+    return leader_of(sim, COORDINATOR)->snapshots.fallback_count > 0;
+}
+
+TEST(fallback, a_read_keeps_its_locks_after_two_dropped_snapshots)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        struct sim *sim = begin_with_large_value(6, true);
+        const uint32_t shard = i == 0 ? COORDINATOR : PARTICIPANT;
+        const uint64_t read_count = leader_of(sim, shard)->snapshots.read_count;
+        struct sim_session *reader = send_read(sim);
+        RUN_UNTIL(sim, drop_snapshots(sim, shard))
+        expect_values(reader, "*5\r\n" ONE(0) ONE(0) ONE(0) NIL);
+        EXPECT_EQ(leader_of(sim, shard)->snapshots.read_count - read_count, 2);
+        scenario_end(sim);
+    }
+}
+
 /* The @tickets stand for reads that do not end. */
 static void occupy(struct sim *sim, struct read_ticket *tickets, uint32_t count, bool is_executing)
 {

@@ -10,6 +10,8 @@
 
 #define ATTEMPTS_MAX 6u
 #define LONG_WAITS_MAX 2u
+/* A shard that has dropped a snapshot is likely to drop the next one too, and each costs a pause. */
+#define SNAPSHOTS_MAX 2u
 
 /* ---- pacing ---------------------------------------------------------------------------------- */
 
@@ -53,6 +55,8 @@ static bool replace_locks(struct planner *planner)
     const struct operation operation = {.kind = OPERATION_CONFIRM,
                                         .database = planner->part->selected,
                                         .number = OPERATION_CONFIRM_LOCKS};
+    struct head_restart *restart = planner->job->session->head.task.restart;
+    restart->snapshot_count += restart->read.is_admitted;
     TWOPC_EACH(shard, planner->shards) planner_send(planner, shard, operation);
     return receive_integers(planner);
 }
@@ -104,8 +108,9 @@ void planner_open_snapshots(struct planner *planner)
     CHECK(ticket->is_admitted || !(ticket->has_many_keys || restart->is_serial));
     /* With larger results, it restarts as a serial read. */
     if (!ticket->is_admitted) planner->result_size_max = MEMORY_SMALL_SIZE;
-    if (restart->attempt_count > ATTEMPTS_MAX) {
-        shard->snapshots.fallback_count += restart->attempt_count == ATTEMPTS_MAX + 1;
+    if (restart->attempt_count > ATTEMPTS_MAX || restart->snapshot_count >= SNAPSHOTS_MAX) {
+        shard->snapshots.fallback_count += !restart->keeps_locks;
+        restart->keeps_locks = true;
         return;
     }
 
