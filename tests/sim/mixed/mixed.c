@@ -258,6 +258,7 @@ static void run_workload(struct mixed *mixed)
         mixed_trouble_vary_links(mixed);
         sim_run_for(sim, STEP_MS);
     }
+    if (mixed->features.sickens && sim->options.seed % 40 == 26) mixed_trouble_throttle(mixed);
     mixed->is_stopping = true;
     if (sim->options.races) mixed_trouble_end(mixed);
     if (!sim->has_failed) sim_run_converge(sim);

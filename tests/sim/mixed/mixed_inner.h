@@ -252,6 +252,7 @@ void mixed_trouble_vary_links(struct mixed *mixed);
 /* These two run the clients for several seconds. */
 void mixed_trouble_overload(struct mixed *mixed);
 void mixed_trouble_sicken(struct mixed *mixed);
+void mixed_trouble_throttle(struct mixed *mixed);
 void mixed_trouble_lose_shard(struct mixed *mixed);
 /* Adds a pipeline that writes in that shard, unless @client avoids it, and reads in another. */
 void mixed_trouble_add_probe(struct mixed_client *client);

@@ -2,6 +2,7 @@
  *
  * The first three excuse no error. The last shows which requests depend on a shard: most random
  * faults hit whole nodes, and thereby all shards. */
+#include "node/monitoring/health.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/sim_fault.h"
 #include "tests/sim/sim_poison.h"
@@ -19,6 +20,8 @@
 #define SICK_THINK_MS 200u
 #define BASELINE_MS 3000u
 #define AVOIDED_MS 15000u
+#define THROTTLE_MS 120u /* Below the election timeout. */
+#define BURST_MS 7u
 
 /* No client sends this request, so its block must fail no other, wherever the faults spread it. */
 static void block_decoy(struct sim *sim)
@@ -102,6 +105,28 @@ void mixed_trouble_sicken(struct mixed *mixed)
         delay_reads(sim, sick, 0);
     }
     mixed->features.think_ms = think_ms;
+}
+
+/* The thread of a shard's leader runs only in short bursts, until its node is sick and no longer leads. */
+void mixed_trouble_throttle(struct mixed *mixed)
+{
+    struct sim *sim = mixed->sim;
+    if (sim->has_failed || sim->node_count < 3) return;
+    const struct sim_node *slow = sim_shard_leader(sim, 1);
+    if (slow == NULL) return;
+
+    const uint64_t end_ms = mixed_now_ms(mixed) + 2 * (uint64_t)AVOIDED_MS;
+    memset(sim->net.link_delay, 0, sizeof sim->net.link_delay);
+    mixed->features.think_ms = SICK_THINK_MS;
+    sim_note(sim, "the thread of shard 1 on node %u becomes slow", slow->number);
+    while (!sim->has_failed &&
+           (health_verdict(sim->nodes[slow->number].core).cause != HEALTH_CPU_STARVED ||
+            sim_shard_leader(sim, 1) == slow)) {
+        if (mixed_now_ms(mixed) > end_ms)
+            sim_fail(sim, "node %u is not avoided despite its slow thread", slow->number);
+        sim_freeze(sim, slow->id, THROTTLE_MS);
+        sim_run_for(sim, THROTTLE_MS + BURST_MS);
+    }
 }
 
 static void add_request(struct mixed_client *client, const char *text, uint64_t keys)
