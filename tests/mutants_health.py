@@ -70,6 +70,16 @@ MUTANTS = [
     ("health, routes: only local replicas are probed", ROUTE, "if (to.node != 0)", "if (to.node == node->report.node)",
      scenario("a_node_without")),
 
+    ("health, commands: none is sent", HEALTH, "health_command_round(core, &evidence);", "", scenario("wedged")),
+    ("health, commands: an error is a success", "node/server/probe_client.c", "size != REPLY_SIZE", "size == 0",
+     scenario("wedged_execution")),
+    ("health, commands: overload counts", JUDGE, "blamed |= evidence->led_idle & bit", "blamed |= bit", UNIT),
+    ("health, commands: a pause delays them", "node/server/commands/cmd_pause.c", "probe_owns(session)", "false",
+     scenario("probe_commands")),
+    ("health, partition: a minority wins a tie", READINESS, "outage_may_be_minority(core)", "false", scenario("a_minority")),
+    ("health, busy loops: delays outlast a restart", "node/monitoring/health_echo.c",
+     "state->incarnation != peer->identity.incarnation", "false", scenario("a_busy_loop")),
+
     ("health, read index: a late response is dropped", READ_INDEX, "< reads->first_number", "< reads->number", ["test_readindex"]),
     ("health, read index: a response of an earlier round counts", READ_INDEX, "reads->first_number = 0;", "", ["test_readindex"]),
 ]

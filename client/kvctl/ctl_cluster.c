@@ -309,6 +309,27 @@ static enum ctl_exit await_leader(struct ctl *ctl, const char *name)
                         name, leader);
 }
 
+/* A connection to another shard than 0 reports no verdicts, so this opens its own. */
+static void warn_if_unfit(const struct ctl *ctl, const char *name)
+{
+    struct ctl unrouted = *ctl;
+    struct kv *kv = NULL;
+    const struct kv_reply *reply = NULL;
+    const char *address = kv_address(ctl->kv);
+    unrouted.shard = NULL;
+    if (ctl_access_connect(&unrouted, address[0] != 0 ? address : ctl_nodes(ctl), &kv) == KV_OK &&
+        ctl_query(kv, "KV.DOCTOR", NULL, &reply) == KV_OK) {
+        const char *reason = ctl_field_text(ctl_field(reply, "unfit_leaders"), name);
+        if (reason[0] != 0) {
+            ctl_note(ctl, &(struct ctl_progress){0},
+                     "warning: %s will pass the leadership on to any healthier voter, because it "
+                     "reports that %s: see `kvctl doctor`, or set avoid-sick-nodes to no",
+                     name, reason);
+        }
+    }
+    kv_close(kv);
+}
+
 enum ctl_exit ctl_leader_transfer(struct ctl *ctl, const struct ctl_args *args)
 {
     const char *name = args->words[0].data;
@@ -320,6 +341,7 @@ enum ctl_exit ctl_leader_transfer(struct ctl *ctl, const struct ctl_args *args)
     }
     if (err != KV_OK) return ctl_failed(ctl, err);
     const enum ctl_exit exit = await_leader(ctl, name);
+    warn_if_unfit(ctl, name);
     if (exit != CTL_DONE) return exit;
     if (ctl->json) {
         ctl_json_begin();

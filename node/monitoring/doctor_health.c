@@ -20,9 +20,9 @@ static const struct text {
                              "Check the member's log and disk, and restart it."},
     [HEALTH_CRASH_LOOP] = {DOCTOR_CRASH_LOOP, "The member has crashed repeatedly",
                            "Read the crash reports in its log."},
-    [HEALTH_SHARD_UNREACHABLE] = {DOCTOR_PROBE_FAILS,
-                                  "Reads fail on this member, but succeed on others",
-                                  "Check the network between it and the shard's leader."},
+    [HEALTH_SHARD_UNREACHABLE] =
+        {DOCTOR_PROBE_FAILS, "Commands fail on this member, although the shard has a quorum",
+         "Check the network between it and the shard's leader. If that works, restart the member."},
     [HEALTH_CPU_STARVED] = {DOCTOR_CPU_STARVED, "Waits for a CPU delay the member's replies by",
                             "Check its CPU quota, steal time, swapping and other processes: "
                             "`vmstat 1`."},

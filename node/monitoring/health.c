@@ -36,7 +36,7 @@ const char *health_cause_text(enum health_cause cause)
         [HEALTH_READS_HANG] = "disk reads hang or fail",
         [HEALTH_THREAD_STUCK] = "a thread is stuck",
         [HEALTH_CRASH_LOOP] = "this node has crashed repeatedly",
-        [HEALTH_SHARD_UNREACHABLE] = "a shard responds only to other nodes",
+        [HEALTH_SHARD_UNREACHABLE] = "commands for a shard fail on this node",
         [HEALTH_LINK_DOWN] = "the link to another node is down",
         [HEALTH_CPU_STARVED] = "this node gets too little CPU time",
         [HEALTH_NETWORK_SLOW] = "this node's network is slow or loses packets",
@@ -170,22 +170,23 @@ static void collect_replicas(struct core *core, struct health_evidence *evidence
         }
 
         *(result->is_served ? &node->report.served : &evidence->failing) |= bit;
+        if (result->is_idle_leader) evidence->led_idle |= bit;
         if (result->is_unreadable) evidence->unreadable |= bit;
         health_keep_slower(&node->report.reads, result->reads);
         health_keep_slower(&node->report.writes, result->writes);
     }
 }
 
-static void collect_main_thread(struct health *health, struct health_evidence *evidence)
+static void collect_main_thread(struct health *health)
 {
     struct health_node *node = health->node;
     health_series_add(&node->work, health_take_work_us(health), 0);
     health_series_add(&node->cpu_waits, node->longest_wait_us, 0);
     node->longest_wait_us = 0;
     node->report.work_us = health_series_get(&node->work).peak_us;
-    evidence->cpu_wait_us = health_series_get(&node->cpu_waits).sustained_us;
+    node->report.wait_us = health_series_get(&node->cpu_waits).peak_us;
     /* This is the reference for other nodes even if this one has no further threads. */
-    node->report.threads.peak_us = health_series_get(&node->cpu_waits).peak_us;
+    node->report.threads.peak_us = node->report.wait_us;
 }
 
 static void collect_reports(struct core *core, struct health_evidence *evidence)
@@ -245,9 +246,9 @@ static void publish(struct core *core, const struct health_evidence *evidence)
 
     node->stats.level = report->level;
     node->stats.read_us = report->reads.sustained_us;
-    node->stats.cpu_wait_us = evidence->cpu_wait_us;
+    node->stats.cpu_wait_us = health_series_get(&node->cpu_waits).sustained_us;
     node->stats.failing_count = (uint64_t)__builtin_popcountll(
-        evidence->failing | evidence->unreadable | evidence->stuck);
+        evidence->failing | evidence->unreadable | evidence->stuck | report->unanswered);
 
     struct buf body = {0};
     buf_u8(&body, HEALTH_REPORT);
@@ -292,9 +293,10 @@ static void run_round(struct core *core, health_router *router)
     node->report = (struct health_report){.node = core->peers->self.node_id};
     health_echo_summarize(core, &node->report);
     collect_replicas(core, &evidence);
-    collect_main_thread(core->health, &evidence);
+    collect_main_thread(core->health);
     collect_reports(core, &evidence);
     health_route_round(core, router, &evidence);
+    health_command_round(core, &evidence);
     excuse_unstable_shards(core, &evidence);
     node->is_io_probe_due = true;
 
@@ -325,6 +327,7 @@ void health_tick(struct core *core, health_router *router)
     if (peers_others(core->peers) == 0) {
         mem_free(health->node);
         health->node = NULL;
+        health->commands.enabled = 0;
         return;
     }
     if (health->node == NULL) health->node = mem_zero(sizeof *health->node);
@@ -354,14 +357,29 @@ bool health_misses_shard_0(const struct core *core)
     return core->health->node != NULL && core->health->node->missed_count > REPORT_ROUNDS;
 }
 
-bool health_avoids(const struct core *core, uint64_t node)
+/* Returns NULL if @node has sent none, or verdicts have no consequences. */
+static const struct health_report *report_of(const struct core *core, uint64_t node)
 {
     const struct health_node *own = core->health->node;
-    if (own == NULL || !core->config->avoid_sick_nodes) return false;
+    if (own == NULL || !core->config->avoid_sick_nodes) return NULL;
     for (uint32_t i = 0; i < core->peers->count; i++) {
-        if (own->peers[i].node == node) return own->peers[i].report.level != HEALTH_GOOD;
+        if (own->peers[i].node == node) return &own->peers[i].report;
     }
-    return node == own->report.node && own->report.level != HEALTH_GOOD;
+    return node == own->report.node ? &own->report : NULL;
+}
+
+bool health_avoids(const struct core *core, uint64_t node)
+{
+    const struct health_report *report = report_of(core, node);
+    return report != NULL && report->level != HEALTH_GOOD;
+}
+
+const char *health_unfit_reason(const struct core *core, uint64_t node)
+{
+    const struct health_report *report = report_of(core, node);
+    if (report == NULL || report->level < HEALTH_IMPAIRED) return NULL;
+    return report->cause != HEALTH_NO_CAUSE ? health_cause_text(report->cause)
+                                            : "the cause is unknown";
 }
 
 struct health_stats health_stats(const struct core *core)

@@ -1,7 +1,7 @@
 /* health.h - detects gray failures by measurement, and routes around a sick node (docs/reference/health.md).
  *
  * Every replica probes its shard and its disk (health_probe.c). Core 0 times echoes to all nodes (health_echo.c),
- * and probes the route to each shard (health_route.c).
+ * probes the route to each shard (health_route.c), and sends each a command (health_command.h).
  * In each round, which takes a second, core 0 exchanges a summary with the other nodes (health_report.h) and judges
  * its own node (health_judge.h). The verdict decides readiness and findings, and makes the node transfer its
  * leaderships (health_transfer.c). None of this needs a leader or the log. */
@@ -49,6 +49,8 @@ const char *health_unready_reason(const struct core *core);
 bool health_misses_shard_0(const struct core *core);
 /* True if @node, which may be this one, should get no leadership. */
 bool health_avoids(const struct core *core, uint64_t node);
+/* Returns why @node transfers each leadership that it gets, in its own words, or NULL. */
+const char *health_unfit_reason(const struct core *core, uint64_t node);
 struct health_stats health_stats(const struct core *core);
 
 #endif

@@ -66,6 +66,11 @@ enum err health_echo_receive(struct core *core, struct peer *peer, struct slice 
 
 static void end_round(const struct peer *peer, struct health_peer *state)
 {
+    /* A restarted node no longer reports the load that explains its earlier delays. */
+    if (state->incarnation != peer->identity.incarnation)
+        memset(state->round_trips.samples_us, 0, sizeof state->round_trips.samples_us);
+    state->incarnation = peer->identity.incarnation;
+
     if (state->echo_count > 0) {
         health_series_add(&state->round_trips, state->sum_us / state->echo_count, state->lowest_us);
         state->silent_count = 0;

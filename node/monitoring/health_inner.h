@@ -6,6 +6,7 @@
 
 #include "node/metadata/map/shard_map.h"
 #include "node/monitoring/health.h"
+#include "node/monitoring/health_command.h"
 #include "raft/peer.h"
 
 #define HEALTH_ROUND_MS 1000u
@@ -18,7 +19,8 @@ struct health_result {
     struct health_latency reads, writes;
     uint32_t transfer_count; /* Since the previous result. */
     bool is_served, is_unreadable;
-    bool is_running; /* More results will follow. */
+    bool is_idle_leader; /* It leads, and has executed no command since the previous result. */
+    bool is_running;     /* More results will follow. */
 };
 
 /* BUS_HEALTH from core 0 to a replica of its node, which should not lead. */
@@ -40,10 +42,12 @@ struct health_probe {
     struct health_series reads, writes;
     uint64_t write_count, write_us; /* The store's totals at written_ms. */
     uint64_t written_ms;
+    uint64_t command_count; /* The shard's total at the previous result. */
 };
 
 struct health_peer {
     uint64_t node;
+    uint64_t incarnation; /* Of the process that has answered the echoes. */
     struct health_series round_trips;
     uint8_t silent_count;                   /* See struct health_link. */
     uint64_t echo_count, sum_us, lowest_us; /* Of this round. */
@@ -83,6 +87,7 @@ struct health_node {
 struct health {
     struct health_node *node; /* NULL except in core 0 of a cluster. */
     struct health_probe probe;
+    struct health_commands commands;
     uint64_t work_us, longest_work_us; /* Since health_take_work_us(). */
     uint64_t transfer_ms;              /* No transfer begins before. */
     uint64_t transfer_term;            /* Of the last attempt. */
@@ -105,6 +110,9 @@ void health_keep_slower(struct health_latency *slowest, struct health_latency la
 
 /* Adds the results to @evidence and to the node's report, and sends the probes that are due. */
 void health_route_round(struct core *core, health_router *router, struct health_evidence *evidence);
+
+/* The same for the probe commands. Call it afterwards. */
+void health_command_round(struct core *core, struct health_evidence *evidence);
 
 /* Returns true if it has filled @result. */
 bool health_probe_tick(struct core *core, struct health_result *result);

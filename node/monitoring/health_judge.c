@@ -102,13 +102,19 @@ static uint64_t delay_among_others(const struct health_evidence *evidence, uint3
     return upper_median(delays_us, count);
 }
 
+/* The sustained delay for which @own or the network is responsible. */
+static uint64_t delay_of_end(const struct health_report *own, const struct health_report *other)
+{
+    return minus(delay_between(own, other).sustained_us, other->wait_us);
+}
+
 /* Returns a bit for each report to whose node the link from report @at is slow. */
 static uint32_t slow_links_of(const struct health_evidence *evidence, uint32_t at)
 {
     const uint64_t other_us = delay_among_others(evidence, at);
     uint32_t slow = 0;
     for (uint32_t i = 0; i < evidence->count; i++) {
-        const uint64_t us = delay_between(evidence->reports[at], evidence->reports[i]).sustained_us;
+        const uint64_t us = delay_of_end(evidence->reports[at], evidence->reports[i]);
         if (i != at && us >= DELAY_US_MIN && us > FACTOR * other_us) slow |= 1u << i;
     }
     return slow;
@@ -123,7 +129,8 @@ static bool has_spikes_on_most_links(const struct health_evidence *evidence)
         const struct health_report *self = evidence->reports[0];
         const struct health_report *peer = evidence->reports[i];
         const uint64_t us = minus(delay_between(self, peer).peak_us,
-                                  (uint64_t)self->work_us + peer->work_us);
+                                  (uint64_t)self->work_us + peer->work_us + self->wait_us +
+                                      peer->wait_us);
         count += us >= DELAY_US_MIN && us / FACTOR > other_us;
     }
     return 2 * count >= evidence->count;
@@ -141,13 +148,14 @@ static struct health_verdict judge_slow_links(const struct health_evidence *evid
             .level = HEALTH_IMPAIRED,
             .cause = HEALTH_LINK_SLOW,
             .subject = evidence->reports[i]->node,
-            .own_us = delay_between(evidence->reports[0], evidence->reports[i]).sustained_us,
+            .own_us = delay_of_end(evidence->reports[0], evidence->reports[i]),
             .other_us = delay_among_others(evidence, 0)};
         if (2 * (uint32_t)count >= evidence->count || has_spikes_on_most_links(evidence)) {
             verdict.level = HEALTH_SICK;
             verdict.cause = HEALTH_NETWORK_SLOW;
         }
-        if (evidence->cpu_wait_us >= verdict.own_us) verdict.cause = HEALTH_CPU_STARVED;
+        if (minus(verdict.own_us, evidence->reports[0]->wait_us) < DELAY_US_MIN)
+            verdict.cause = HEALTH_CPU_STARVED;
         return verdict;
     }
     return (struct health_verdict){0};
@@ -211,6 +219,25 @@ uint64_t health_judge_served_elsewhere(const struct health_evidence *evidence)
     uint64_t served = 0;
     for (uint32_t i = 1; i < evidence->count; i++) served |= evidence->reports[i]->served;
     return served;
+}
+
+uint64_t health_judge_unanswered(const struct health_evidence *evidence,
+                                 const struct health_verdict *verdict)
+{
+    const uint64_t own = evidence->reports[0]->unanswered;
+    /* After a transfer, the other nodes take a moment to report that their probes succeed. */
+    uint64_t blamed = verdict->cause == HEALTH_SHARD_UNREACHABLE ? own & verdict->subject : 0;
+    for (uint64_t left = own | evidence->led_idle; left != 0; left &= left - 1) {
+        const uint64_t bit = UINT64_C(1) << __builtin_ctzll(left);
+        uint32_t count = 0;
+        for (uint32_t i = 0; i < evidence->count; i++)
+            count += (evidence->reports[i]->unanswered & bit) != 0;
+
+        if (2 * count < evidence->count) blamed |= own & bit;
+        /* What most nodes have in common is the leader. If it executes other commands, it is only overloaded. */
+        if (2 * count > evidence->count) blamed |= evidence->led_idle & bit;
+    }
+    return blamed;
 }
 
 struct health_verdict health_judge(const struct health_evidence *evidence)

@@ -16,12 +16,12 @@ struct health_evidence {
         *reports[PEERS_MAX + 1]; /* The current ones; this node's is first. */
     uint32_t count;
     /* Sets of the replicas that this node uses, by shard. */
-    uint64_t failing;      /* Their probe gets no read index. */
+    uint64_t failing;      /* Their probe gets no read index, or see health_judge_unanswered(). */
+    uint64_t led_idle;     /* They lead, and execute no commands. */
     uint64_t unreadable;   /* Their disk reads hang or fail. */
     uint64_t stuck;        /* Their thread does not report. */
     bool has_stuck_thread; /* According to the host. */
     bool is_crashing;
-    uint32_t cpu_wait_us; /* The main thread's longest wait for a CPU in a typical second. */
 };
 
 struct health_verdict {
@@ -46,6 +46,9 @@ struct health_state {
 
 /* Returns a bit for each shard whose probe succeeds on another node. */
 uint64_t health_judge_served_elsewhere(const struct health_evidence *evidence);
+/* Returns a bit for each shard whose probe commands fail because of this node, which has @verdict so far. */
+uint64_t health_judge_unanswered(const struct health_evidence *evidence,
+                                 const struct health_verdict *verdict);
 /* Returns the worst symptom at this moment. */
 struct health_verdict health_judge(const struct health_evidence *evidence);
 /* Call once per round. Turns a lasting symptom into a verdict, and ends that with hysteresis. */

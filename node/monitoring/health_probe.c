@@ -94,6 +94,9 @@ bool health_probe_tick(struct core *core, struct health_result *result)
                                          .is_served = probe->is_confirmed,
                                          .is_unreadable = disk.has_failed,
                                          .is_running = is_running};
+        const uint64_t count = core->shard->read_count + core->shard->write_count;
+        result->is_idle_leader = shard_ready(core->shard) && count == probe->command_count;
+        probe->command_count = count;
         core->health->transfer_count = 0;
         probe->is_unreported = false;
     }

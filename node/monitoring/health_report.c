@@ -21,6 +21,8 @@ void health_report_encode(const struct health_report *report, struct buf *out)
     put_latency(report->reads, out);
     put_latency(report->writes, out);
     put_latency(report->threads, out);
+    buf_u64(out, report->unanswered);
+    buf_u32(out, report->wait_us);
 
     for (uint32_t i = 0; i < report->link_count; i++) {
         buf_u64(out, report->links[i].node);
@@ -58,6 +60,8 @@ bool health_report_decode(struct reader *reader, struct health_report *report)
     report->reads = read_latency(reader);
     report->writes = read_latency(reader);
     report->threads = read_latency(reader);
+    report->unanswered = reader_u64(reader);
+    report->wait_us = reader_u32(reader);
 
     for (uint32_t i = 0; i < report->link_count; i++) {
         report->links[i].node = reader_u64(reader);

@@ -1,7 +1,8 @@
 /* health_report.h - what a node has measured, and its verdict on itself. Every node sends this to all others.
  *
  *    0 u8 level   1 u8 cause   2 u8 relieved   3 u8 count of links   4 u32 work_us   8 u64 served
- *   16 reads   28 writes   40 threads   52 links, each: u64 node id, u8 silent_count, latency
+ *   16 reads   28 writes   40 threads   52 u64 unanswered   60 u32 wait_us
+ *   64 links, each: u64 node id, u8 silent_count, latency
  *
  * A latency is u32 sustained, u32 peak and u32 baseline. A receiver ignores further bytes. */
 #ifndef KV_MONITORING_HEALTH_REPORT_H
@@ -50,6 +51,8 @@ struct health_report {
     enum health_cause cause;    /* Of the verdict, or else of a recent symptom. */
     enum health_cause relieved; /* It has recently ended as soon as the node stopped leading. */
     uint32_t work_us;           /* The delay of an echo that the node's own load explains. */
+    uint32_t wait_us;           /* The delay of an echo that its waits for a CPU explain. */
+    uint64_t unanswered;        /* A bit for each reachable shard whose probe command fails. */
     uint64_t served;            /* A bit for each local replica whose probe succeeds. */
     struct health_latency reads, writes; /* Of the slowest replica. */
     struct health_latency threads;       /* The delay of the slowest shard or I/O thread. */

@@ -7,6 +7,7 @@
 #include "node/monitoring/vitals_inner.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/replication/leader.h"
+#include "node/replication/outage.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
 #include "node/search/indexer.h"
@@ -132,8 +133,8 @@ static bool owns_slots(const struct shard_map *map, uint32_t shard)
            memchr(map->owners, (int)shard, sizeof map->owners) != NULL;
 }
 
-/* A node cannot tell a lost quorum from a partition that leaves it in the minority. If it reaches half of the shards,
- * the other side serves no more than it does. */
+/* A node cannot tell a lost quorum from a partition that leaves it in the minority. Clients should go to the side
+ * with more shards. In a tie, that is the side with shard 0, if there can be one. */
 static bool serves_without_shard_0(const struct core *core)
 {
     const struct sharding *sharding = core->sharding;
@@ -147,6 +148,7 @@ static bool serves_without_shard_0(const struct core *core)
         count++;
         led_count += id != 0 && shard_status_leader(core, id) != 0;
     }
+    if (2 * led_count == count && outage_may_be_minority(core)) return false;
     return 2 * led_count >= count;
 }
 

@@ -1,6 +1,6 @@
 /* readiness.h - decides whether a node is ready, for /readyz and the metric of that name.
  *
- * A node is ready while it is not sick (health.h) and reaches a leader of shard 0, or else the leaders of half of the
+ * A node is ready while it is not sick (health.h) and reaches a leader of shard 0, or else the leaders of enough other
  * shards. The exceptions are two phases after a start, which make a rolling restart that waits for readiness safe:
  *
  * - Its replicas of the other shards must join their quorums (shard_view_is_ready()).

@@ -3,6 +3,7 @@
 #include "node/engine/blocking.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
+#include "node/session/probe.h"
 #include "node/session/session_route.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
@@ -223,6 +224,7 @@ static void proxy_served(struct stages *stages, struct session *proxy, uint64_t 
         return;
     }
     const uint32_t weight = take_sample(stages, &stages->reads);
+    if (probe_owns(proxy)) return;
     if (is_time_sliced(proxy) && stages->sampled_request_count < STAGES_SAMPLES_MAX) {
         stages->samples[stages->sampled_request_count++] = (struct stages_request){
             .session_id = proxy->id, .weight = weight, .phase_ns = begun_ns, .is_proxy = true};

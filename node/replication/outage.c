@@ -11,6 +11,7 @@
 #include "node/runtime/logger.h"
 
 #define INTERVAL_MS 1000u
+#define REFUSED_TEXT ": connection refused" /* as the host reports ECONNREFUSED */
 #define SILENT_MS 3000u
 #define SILENT_HEARTBEATS 10u
 #define GRACE_MS 5000u /* longer than an election or a restart */
@@ -59,6 +60,19 @@ static bool is_reachable(const struct core *core, uint32_t slot)
 static bool is_missing(const struct core *core, uint32_t slot)
 {
     return peer_exists(&core->peers->list[slot]) && !is_reachable(core, slot);
+}
+
+bool outage_may_be_minority(const struct core *core)
+{
+    uint32_t voter_count = (core->peers->self_votes & PEER_VOTES_NEWEST) != 0;
+    uint32_t silent_count = 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct outage_member *member = &core->outage->members[i];
+        if ((core->peers->list[i].votes & PEER_VOTES_NEWEST) == 0) continue;
+        voter_count++;
+        silent_count += member->since_ms != 0 && strstr(member->why, REFUSED_TEXT) == NULL;
+    }
+    return 2 * silent_count > voter_count;
 }
 
 uint32_t outage_in_reach(const struct core *core, uint32_t *needed)

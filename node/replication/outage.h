@@ -48,6 +48,9 @@ uint64_t outage_deadline(const struct core *core);
 
 /* Returns the number of reachable members, including this node, and sets @needed to the quorum size. */
 uint32_t outage_in_reach(const struct core *core, uint32_t *needed);
+/* True if the voters that this node cannot reach may be running as a quorum. One whose machine refuses connections is
+ * not running. */
+bool outage_may_be_minority(const struct core *core);
 /* Returns why @peer is unreachable if the cause is its unlisted address, or that of this node. Otherwise NULL. */
 const char *outage_address_cause(const struct core *core, const struct peer *peer);
 /* Appends "1 of 3 nodes reachable, 2 needed", then the name, duration and cause for each unreachable member. */

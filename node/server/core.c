@@ -33,6 +33,7 @@
 #include "node/server/core_sharding.h"
 #include "node/server/drain.h"
 #include "node/server/output_stall.h"
+#include "node/server/probe_client.h"
 #include "node/sharding/control/control.h"
 #include "node/sharding/control/control_verdict.h"
 #include "node/sharding/global/global_options.h"
@@ -422,6 +423,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     if ((core->filters & FILTER_POISON) != 0) poison_tick(core);
     ping_tick(core);
     health_tick(core, router_node_of);
+    probe_client_tick(core);
     doctor_tick(core);
     backups_tick(core->backups, core->shard->store, now_ms);
     store_reencrypt(core->shard->store, core->config->compaction_rate, now_ms);
@@ -794,7 +796,7 @@ void core_check(const struct core *core)
         count++;
     }
     CHECK(count == core->sessions->count);
-    CHECK(requests == core->sessions->request_size);
+    CHECK(requests + probe_client_request_size(core) == core->sessions->request_size);
     CHECK(backlogs == core->sessions->backlog_size);
     CHECK(reserved == core->sessions->output_limits.reserved);
     CHECK(unread == core->sessions->output_limits.size);

@@ -17,6 +17,7 @@
 #include "node/server/core_inner.h"
 #include "node/server/output_stall.h"
 #include "node/session/buffers.h"
+#include "node/session/probe.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/txn_large.h"
@@ -295,7 +296,7 @@ static void count_command(struct core *core, struct session *session)
         counters_add_commands(&core->stats, 1);
         if (session->client.handoff != NULL) session->client.handoff->request_count++;
     } else if (core->shard->id != 0 && !session_has_socket(session) &&
-               session_is_upstream(session)) {
+               session_is_upstream(session) && !probe_owns(session)) {
         counters_add_commands(&core->stats, 1); /* Only for this replica's own INFO. */
     }
 }

@@ -10,6 +10,7 @@
 #include "node/server/commands/cmd_acl.h"
 #include "node/server/commands/cmd_member_parked.h"
 #include "node/server/core_inner.h"
+#include "node/session/probe.h"
 #include "node/session/session_route.h"
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
@@ -50,7 +51,7 @@ COLD enum core_result core_park(struct core *core, struct session *session, cons
     session->head.applied_batch = 0;
     if (session->parked_ms == 0) {
         session->parked_ms = core->now_ms;
-        core->stats.parked_total++;
+        core->stats.parked_total += !probe_owns(session);
     }
     if (call->command->routing == ROUTING_MEMBERSHIP &&
         cmd_member_parked_run(core, session, call->args, call->count))

@@ -19,6 +19,7 @@
 #include "node/search/search_cursor.h"
 #include "node/server/core_inner.h"
 #include "node/server/core_sharding.h"
+#include "node/server/probe_client.h"
 #include "node/sharding/control/control.h"
 #include "node/sharding/global/global_options.h"
 #include "node/sharding/global/option_edits.h"
@@ -236,6 +237,7 @@ enum err core_start_shard(struct core *core, const struct net_shard *shard, uint
 
 void core_destroy(struct core *core)
 {
+    probe_client_close(core);
     router_close(core);
     while (!list_empty(&core->sessions->all)) {
         struct session *session = LIST_ITEM(core->sessions->all.next, struct session, all);

@@ -6,7 +6,9 @@
 #include "node/server/abandon.h"
 #include "node/server/commands/cmd_discovery.h"
 #include "node/server/core.h"
+#include "node/session/probe.h"
 #include "node/session/session.h"
+#include "node/session/sessions.h"
 
 static struct session *open_session(struct core *core, const struct channel_event *event)
 {
@@ -46,7 +48,12 @@ static void serve(struct core *core, struct session *session, const struct chann
     if (session->paused) return;
     const struct slice input = channel_input(channel);
     if (input.size > 0) {
-        core_client_bytes(core, session, input.data, input.size);
+        if (probe_owns(session)) { /* Counted bytes would keep an idle shard awake. */
+            buf_append(&session->in, input.data, input.size);
+            sessions_mark_ready(core, session);
+        } else {
+            core_client_bytes(core, session, input.data, input.size);
+        }
         channel_consume(channel, input.size);
     }
     if (event->is_eof && !session->is_eof) core_client_eof(core, session);

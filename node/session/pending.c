@@ -5,6 +5,7 @@
 #include "node/runtime/counters.h"
 #include "node/runtime/errors.h"
 #include "node/session/buffers.h"
+#include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
 #include "storage/base/check.h"
@@ -150,7 +151,7 @@ COLD bool pending_fail(struct core *core, struct session *session,
     if (request->is_mute) session_drop_replies(session, begin, session->wait_count);
     session_add_wait(session, (struct session_wait){0});
     sessions_mark_dirty(core, session);
-    errors_count(core, slice_text(error));
+    if (!probe_owns(session)) errors_count(core, slice_text(error));
     return true;
 }
 

@@ -3,9 +3,11 @@
 
 import contextlib
 import ctypes
+import itertools
 import os
 import pathlib
 import random
+import re
 import threading
 import time
 import unittest
@@ -147,6 +149,10 @@ class Cpu(Case):
         self.sick, self.others = cluster.leader(), cluster.followers()
         with repeating(lambda: stall_thread(self.sick, "kvnode-shard-1")):
             self.finds(cluster, "cpu_starved")
+            for shard in "01":
+                self.assertRegex(cluster.kvctl("leader", "transfer", self.sick.name, "--shard", shard).stderr,
+                                 f"warning: {self.sick.name} will pass the leadership on.*CPU time")
+            self.assertNotIn("warning", cluster.kvctl("leader", "transfer", self.others[0].name).stderr)
 
     def test_a_busy_leader_stays(self):
         cluster = self.start()
@@ -183,7 +189,51 @@ class Links(Case):
         self.assertEqual(third.call("MGET", *range(20)), [b"3"] * 20)
 
 
+class Commands(unittest.TestCase):
+    def test_probes_are_invisible_and_pass_acls_a_connection_limit_and_a_database_lock(self):
+        cluster = self.enterContext(ShardedCluster(3, split=[0], **OPTIONS))
+        node = cluster.followers()[0]
+        admin, monitor, script = (self.enterContext(node.client(30)) for _ in range(3))
+
+        def traces():
+            lines = admin.call("INFO", "everything").decode().splitlines()
+            return [line for line in lines
+                    if re.match("total_connections|rejected_conn|total_error|commands_forwarded|cmdstat_.*health", line)]
+        admin.call("ACL", "SETUSER", "default", "-@all", "+@connection", "+@admin", "+@scripting", "+info", "+flushdb")
+        admin.call("CONFIG", "SET", "max-connections", 3)
+        script.send("EVAL", "redis.call('flushdb') while true do end", 0)
+        time.sleep(2)
+        monitor.call("MONITOR")
+        before = traces()
+        for _ in range(40):
+            time.sleep(0.25)
+            self.assertNotIn(b"probe", admin.call("CLIENT", "LIST"))
+            self.assertEqual([metric(each, "health_failing_replicas") for each in cluster.nodes], [0] * 3)
+        self.assertEqual(traces(), before)
+        self.assertEqual(admin.call("ACL", "LOG"), [])
+
+        admin.call("ECHO", "last")
+        while "last" not in (line := str(monitor.read())):
+            self.assertNotIn("probe", line)
+        admin.call("SCRIPT", "KILL")
+
+
 class Quorum(unittest.TestCase):
+    def test_a_minority_with_half_of_the_shards_is_ready_only_if_the_majority_is_down(self):
+        links = self.enterContext(network.Network())
+        cluster = self.enterContext(ShardedCluster(5, shards=1, network=links, insecure="yes"))
+        minority, majority = cluster.nodes[:2], cluster.nodes[2:]
+        cluster.run("MOVE", 0, cluster.add_shard(*cluster.nodes[:3]))
+        wait_until("all nodes are ready", lambda: all(map(is_ready, cluster.nodes)))
+        for one, other in itertools.product(minority, majority):
+            links.cut(one, other)
+        time.sleep(8)
+        wait_until("only the majority is ready", lambda: list(filter(is_ready, cluster.nodes)) == majority, PATIENCE)
+        for node in majority:
+            node.kill()
+        links.heal()
+        wait_until("the survivors are ready", lambda: all(map(is_ready, minority)), PATIENCE)
+
     def test_nodes_stay_ready_and_serve_without_shard_0(self):
         cluster = self.enterContext(ShardedCluster(4, shards=1))
         survivors = cluster.nodes[:2]

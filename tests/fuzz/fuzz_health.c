@@ -26,6 +26,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
         reports[i].node = i + 1;
         evidence.reports[evidence.count++] = &reports[i];
+        evidence.failing |= health_judge_unanswered(&evidence, &state.verdict);
         health_judge_advance(&state, &evidence);
         CHECK((state.verdict.level >= HEALTH_IMPAIRED) == (state.verdict.cause != HEALTH_NO_CAUSE));
     }

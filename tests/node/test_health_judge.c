@@ -66,10 +66,38 @@ TEST(health_judge, a_delay_is_due_to_the_network_the_cpu_or_load)
     delay_echoes_to(0, 50000);
     struct health_evidence evidence = seen_by(0);
     EXPECT_EQ(health_judge(&evidence).cause, HEALTH_NETWORK_SLOW);
-    evidence.cpu_wait_us = 90000;
+    reports[0].wait_us = 90000;
     EXPECT_EQ(health_judge(&evidence).cause, HEALTH_CPU_STARVED);
     reports[0].work_us = 50000;
     EXPECT_EQ(health_judge(&evidence).cause, HEALTH_NO_CAUSE);
+}
+
+TEST(health_judge, waits_for_a_cpu_at_the_other_end_are_no_network_delay)
+{
+    begin(3);
+    link_of(0, 1)->round_trip = latency(50000);
+    link_of(0, 2)->round_trip.peak_us = 50000;
+    EXPECT_EQ(level_of(0), HEALTH_SICK);
+    reports[2].wait_us = 50000;
+    EXPECT_EQ(level_of(0), HEALTH_IMPAIRED);
+    reports[1].wait_us = 50000;
+    EXPECT_EQ(level_of(0), HEALTH_GOOD);
+}
+
+TEST(health_judge, unanswered_commands_blame_a_minority_or_an_idle_leader_but_no_overload)
+{
+    const struct health_verdict good = {0};
+    begin(3);
+    struct health_evidence leader = seen_by(0);
+    const struct health_evidence follower = seen_by(1);
+    for (uint32_t count = 1; count <= 3; count++) {
+        reports[count % 3].unanswered = 4;
+        EXPECT_EQ(health_judge_unanswered(&follower, &good), count == 1 ? 4 : 0);
+        leader.led_idle = 0;
+        EXPECT_EQ(health_judge_unanswered(&leader, &good), 0);
+        leader.led_idle = 4;
+        EXPECT_EQ(health_judge_unanswered(&leader, &good), count > 1 ? 4 : 0);
+    }
 }
 
 TEST(health_judge, a_node_that_most_cannot_reach_impairs_no_other)

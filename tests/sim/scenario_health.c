@@ -1,10 +1,13 @@
 /* scenario_health.c - the cluster routes around one sick node or link, and leaves a healthy one alone. */
+#include "node/acl/users.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/health_inner.h"
 #include "node/monitoring/readiness.h"
+#include "node/replication/bus/bus.h"
 #include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
+#include "node/session/sessions.h"
 #include "node/sharding/router/router.h"
 #include "tests/sim/scenario_shard.h"
 
@@ -270,6 +273,185 @@ TEST(health, a_node_without_a_replica_is_sick_only_if_its_own_route_fails)
     heal_and_end();
 }
 
+/* ---- faults that only commands meet ----------------------------------------------------------- */
+
+static struct net intact;
+
+static uint64_t lose_forwards(void *context, uint64_t node_id, const uint8_t *data, uint64_t size)
+{
+    for (uint64_t at = 0, frame_size = 0; at < size; at += frame_size) {
+        frame_size = WIRE_HEADER_SIZE + get_u32(data + at + 8);
+        if (wire_type(data + at) != WIRE_FORWARD)
+            CHECK(intact.peer_send(context, node_id, data + at, frame_size) == frame_size);
+    }
+    return size;
+}
+
+static bool lose_channels(void *context, uint8_t id, const uint8_t *data, uint64_t size)
+{
+    struct reader reader = reader_of(slice_of(data, size));
+    for (struct bus_message message; bus_next(&reader, &message); data = reader.at) {
+        if (message.type != BUS_CHANNEL)
+            CHECK(intact.shard_send(context, id, data, (uint64_t)(reader.at - data)));
+    }
+    return true;
+}
+
+static void expect_wedged_until_restart(uint32_t sick, struct net *net)
+{
+    sim_run_for(sim, RECOVERY_MS);
+    for (uint32_t i = 0; i < 20; i++) {
+        expect_avoided(sick, false);
+        sim_run_for(sim, 500);
+    }
+    EXPECT_TRUE(has_finding("shard_unreachable", sick));
+    if (net != NULL) *net = intact;
+    sim_crash(sim, sick, false);
+    EXPECT_TRUE(sim_start(sim, sick));
+    heal_and_end();
+}
+
+TEST(health, wedged_forwarding_makes_a_follower_sick)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        const uint32_t sick = (begin(shards) + 1) % NODES;
+        struct net *net = &sim_core(sim, shards - 1, sick)->net;
+        intact = *net;
+        net->peer_send = lose_forwards;
+        EXPECT_TEXT(sim_ask(sim, sick, 100, "GET k"), "");
+        expect_wedged_until_restart(sick, net);
+    }
+}
+
+TEST(health, wedged_routing_makes_a_node_sick)
+{
+    for (uint32_t offset = 0; offset < 2; offset++) {
+        const uint32_t sick = (begin(2) + offset) % NODES;
+        struct net *net = &sim->nodes[sick].net;
+        intact = *net;
+        net->shard_send = lose_channels;
+        EXPECT_TEXT(sim_ask(sim, sick, 100, "GET k"), "");
+        expect_wedged_until_restart(sick, net);
+    }
+}
+
+TEST(health, wedged_execution_costs_the_leadership)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        const uint32_t sick = begin(shards);
+        /* With this corruption, the dispatcher rejects every command. */
+        sim_core(sim, shards - 1, sick)->core->users->open->is_on = false;
+        expect_wedged_until_restart(sick, NULL);
+    }
+}
+
+/* Returns the number of sessions that core 0 of all nodes opens meanwhile. */
+static uint64_t expect_probes_to_pass(void)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < NODES; i++) count -= sim->nodes[i].core->sessions->next_id;
+    for (uint32_t ms = 0; ms < 10000; ms += 500) {
+        sim_run_for(sim, 500);
+        for (uint32_t i = 0; i < NODES; i++)
+            EXPECT_EQ(health_stats(sim->nodes[i].core).failing_count, 0);
+    }
+    for (uint32_t i = 0; i < NODES; i++) count += sim->nodes[i].core->sessions->next_id;
+    return count;
+}
+
+static uint64_t sum_of_statistics(void)
+{
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < NODES * shard_count; i++) {
+        const struct core *core = sim_core(sim, i / NODES, i % NODES)->core;
+        const struct core_stats *stats = &core->stats;
+        sum += stats->connections_total + stats->commands_total + stats->errors_total +
+               stats->forwarded_total + stats->forwarded_in_total + stats->bytes_in_total +
+               core->shard->read_count + store_applied_index(core->shard->store);
+    }
+    return sum;
+}
+
+TEST(health, probe_commands_are_not_counted_and_pass_a_pause)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        (void)begin(shards);
+        const uint64_t sum = sum_of_statistics();
+        EXPECT_TRUE(expect_probes_to_pass() > 0);
+        EXPECT_EQ(sum_of_statistics(), sum);
+
+        EXPECT_TEXT(sim_ask(sim, 0, 1000, "CLIENT PAUSE 10000 ALL"), "+OK\r\n");
+        EXPECT_TRUE(expect_probes_to_pass() > 0);
+        scenario_end(sim);
+    }
+}
+
+TEST(health, probe_commands_pass_a_full_disk)
+{
+    static char line[6000] = "SET big ";
+    const char *reply = "";
+    (void)begin(1);
+    scenario_noise(line + 8, sizeof line - 9, 1);
+    for (uint32_t i = 0; i < NODES; i++)
+        sim->nodes[i].disk.capacity = sim_disk_used(&sim->nodes[i].disk);
+    for (uint32_t i = 0; i < 200 && strncmp(reply, "-NOSPACE", 8) != 0; i++) {
+        line[4] = (char)('a' + i % 26);
+        reply = sim_ask(sim, i % NODES, 1000, line);
+    }
+    EXPECT_EQ(strncmp(reply, "-NOSPACE", 8), 0);
+    sim_run_for(sim, 3000);
+    EXPECT_TRUE(expect_probes_to_pass() > 0);
+    for (uint32_t i = 0; i < NODES; i++) sim->nodes[i].disk.capacity = UINT64_MAX;
+    heal_and_end();
+}
+
+/* ---- busy event loops ------------------------------------------------------------------------- */
+
+/* The main thread of @node does not poll for 200 ms, of which it works @work_ms and else waits for a CPU. */
+static void occupy(uint32_t node, uint64_t work_ms)
+{
+    core_note_busy(sim->nodes[node].core, work_ms * 1000);
+    core_note_blocked(sim->nodes[node].core, 200 - work_ms, false);
+    sim_freeze(sim, node, 200);
+    sim_run_for(sim, 213);
+}
+
+static void expect_no_network_symptom(void)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        const struct health_node *node = sim->nodes[i].core->health->node;
+        EXPECT_TRUE(node->state.symptom != HEALTH_NETWORK_SLOW);
+        EXPECT_TRUE(node->state.symptom != HEALTH_LINK_SLOW);
+    }
+}
+
+TEST(health, a_busy_loop_is_no_slow_network_on_a_shared_cpu)
+{
+    const uint32_t busy = (begin(1) + 1) % NODES;
+    for (uint32_t i = 0; i < 600; i++) {
+        occupy(busy, i / 60 % 2 == 0 ? 2 : 10);
+        if (i % 7 == 0) sim_run_for(sim, 100 * (uint64_t)(i % 31));
+        expect_no_network_symptom();
+    }
+    heal_and_end();
+}
+
+TEST(health, a_busy_loop_is_no_slow_network_after_a_restart)
+{
+    const uint32_t busy = (begin(1) + 1) % NODES;
+    for (uint32_t i = 0; i < 50; i++) occupy(busy, 200);
+    sim_crash(sim, busy, false);
+    EXPECT_TRUE(sim_start(sim, busy));
+    for (uint32_t i = 0; i < 20; i++) {
+        sim_run_for(sim, 500);
+        expect_no_network_symptom();
+    }
+    expect_all_good(NODES);
+    scenario_end(sim);
+}
+
+/* ---- other faults, and overreaction ----------------------------------------------------------- */
+
 static uint32_t one_stuck_thread(void)
 {
     return 1;
@@ -374,9 +556,13 @@ static void lose_shard_0(const char *first_move, const char *second_move)
     if (first_move != NULL) scenario_shard_run(sim, first_move);
     if (second_move != NULL) scenario_shard_run(sim, second_move);
     sim_run_for(sim, 5000);
+    const uint64_t dead = sim->nodes[2].core->peers->self.node_id;
     sim_crash(sim, 2, false);
     sim_run_for(sim, 5000);
     for (uint32_t i = 3; i < 5; i++) sim_crash(sim, i, false);
+    /* The simulated network gives no reason for a failed connection attempt. */
+    for (uint32_t i = 0; i < 2; i++)
+        core_peer_missed(sim->nodes[i].core, dead, "n3: connection refused");
 }
 
 static void restore_shard_0_and_end(void)
@@ -423,6 +609,28 @@ TEST(health, without_shard_0_a_node_needs_half_of_the_shards_with_slots)
         sim_run_for(sim, 5000);
         EXPECT_FALSE(is_ready(0) || is_ready(1));
         restore_shard_0_and_end();
+    }
+}
+
+TEST(health, a_minority_that_leads_half_of_the_shards_is_not_ready)
+{
+    for (uint32_t minority = 1; minority <= 2; minority++) {
+        sim = scenario_shard_begin(5, 1, 1);
+        scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
+        scenario_shard_run(sim, "MOVE 0 1");
+        sim_run_for(sim, 5000);
+        const uint32_t first = sim_shard_leader(sim, 1)->number;
+        const uint32_t cut = 1u << first | 1u << (first + minority - 1) % 3;
+        for (uint32_t i = 0; i < 25; i++) {
+            if ((cut >> i / 5 & 1) != (cut >> i % 5 & 1)) sim_net_block(sim, i / 5, i % 5);
+        }
+        sim_run_for(sim, RECOVERY_MS);
+        for (uint32_t i = 0; i < 5; i++) EXPECT_EQ(is_ready(i), (cut >> i & 1) == 0);
+
+        sim_net_heal(sim);
+        sim_run_for(sim, RECOVERY_MS);
+        for (uint32_t i = 0; i < 5; i++) EXPECT_TRUE(is_ready(i));
+        scenario_end(sim);
     }
 }
 
@@ -486,6 +694,7 @@ TEST(health, a_sick_node_that_is_rolled_back_may_lead_again)
     other->health->node->round_ms = 0;
     health_tick(other, router_node_of);
     EXPECT_FALSE(health_avoids(other, id));
+    EXPECT_EQ(other->health->commands.enabled, 0);
     peer->level = other->peers->self_level;
     heal_and_end();
 }

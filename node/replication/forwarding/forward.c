@@ -8,6 +8,7 @@
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
+#include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
 #include "storage/base/check.h"
@@ -99,7 +100,7 @@ struct pending_request *forward_add(struct core *core, struct session *session, 
         CHECK(list_empty(&session->waiting));
         list_append(&core->forwarding->sessions, &session->waiting);
     }
-    core->stats.forwarded_total++;
+    if (!probe_owns(session)) core->stats.forwarded_total++;
     return push(session, request);
 }
 
@@ -578,6 +579,7 @@ static bool is_unheard(const struct core *core, struct session *session)
                                  size / MIB * PATIENCE_MS_PER_MIB;
     if (session->forward.queue.count == session->forward.unsent) return false;
     if (pending_at(&session->forward.queue, 0)->may_block) return false;
+    if (probe_owns(session)) return false; /* It has a timeout of its own. */
     if (session_end(session) != session->sent) return false;
     if (core->now_ms < core->forwarding->grace_ms) return false;
     /* One that answers others of our clients hears us: it has much to do. */

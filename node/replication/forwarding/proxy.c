@@ -7,6 +7,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/session/buffers.h"
+#include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/session/traceparent.h"
 #include "storage/base/check.h"
@@ -140,8 +141,10 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     proxy->proxy.wants_index = (mode & FORWARD_WANTS_INDEX) != 0;
     proxy->database = mode >> FORWARD_DATABASE_SHIFT;
     proxy->active_ms = core->now_ms;
-    core->stats.forwarded_in_total += count;
-    core->stats.commands_total += count;
+    if (!probe_owns(proxy)) {
+        core->stats.forwarded_in_total += count;
+        core->stats.commands_total += count;
+    }
     buf_append(&proxy->in, reader.at, (uint64_t)(reader.end - reader.at));
     sessions_mark_ready(core, proxy);
     return OK;

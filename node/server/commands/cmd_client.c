@@ -93,8 +93,10 @@ void cmd_client_gone(struct core *core, struct session *session)
 {
     departure_demote_others(core, session);
     hashtable_remove(&core->sessions->table, &session->link);
-    client_id_unregister(core, session);
-    core->sessions->count--;
+    if (!list_empty(&session->all)) { /* A probe is not listed (node/server/probe_client.h). */
+        client_id_unregister(core, session);
+        core->sessions->count--;
+    }
     core->sessions->upstream_count -= session_is_upstream(session);
     core->sessions->request_size -= session->request_counted;
     core->sessions->backlog_size -= session->backlog_size;

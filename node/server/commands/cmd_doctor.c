@@ -7,6 +7,7 @@
 #include "node/monitoring/doctor_zones.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/flush_list.h"
+#include "node/monitoring/health.h"
 #include "node/monitoring/readiness.h"
 #include "node/monitoring/shard_view.h"
 #include "node/monitoring/undo_status.h"
@@ -77,6 +78,23 @@ static void put_zones(struct eval *eval)
     }
 }
 
+/* Maps the name of each member that gives up its leaderships to the reason. */
+static void put_unfit_leaders(struct eval *eval)
+{
+    const struct peers *peers = eval->core->peers;
+    uint64_t nodes[PEERS_MAX + 1];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i <= peers->count; i++) {
+        nodes[count] = i < peers->count ? peers->list[i].identity.node_id : peers->self.node_id;
+        count += health_unfit_reason(eval->core, nodes[count]) != NULL;
+    }
+
+    resp_put_text(eval->out, "unfit_leaders");
+    resp_put_map(eval->out, count, eval->protocol);
+    for (uint32_t i = 0; i < count; i++)
+        eval_field(eval, peers_name(peers, nodes[i]), health_unfit_reason(eval->core, nodes[i]));
+}
+
 /* Only the leader of a shard reports its keys. */
 static bool are_shards_current(const struct core *core)
 {
@@ -93,7 +111,7 @@ void cmd_kv_doctor(struct eval *eval)
     const struct findings *findings = doctor_findings(eval->core);
     const struct findings *unsettled = doctor_unfiltered(eval->core);
     const bool has_shards = eval->shard->id == 0 && member_shards_exist(topology_map(eval->core));
-    resp_put_map(eval->out, 14 + has_shards, eval->protocol);
+    resp_put_map(eval->out, 15 + has_shards, eval->protocol);
     eval_field(eval, "node", eval->core->identity->name);
     eval_field_int(eval, "time_ms", eval->core->wall_ms);
     resp_put_text(eval->out, "findings");
@@ -115,6 +133,7 @@ void cmd_kv_doctor(struct eval *eval)
     eval_field_int(eval, "undo_since_ms",
                    eval->shard->id == 0 ? undo_status_get(eval->core).since_ms : 0);
     put_zones(eval);
+    put_unfit_leaders(eval);
     eval_field_int(eval, "current", readiness_is_current(eval->core));
     eval_field_int(eval, "shards_current", are_shards_current(eval->core));
 

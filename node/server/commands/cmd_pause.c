@@ -7,6 +7,7 @@
 #include "node/commands/within.h"
 #include "node/runtime/context.h"
 #include "node/server/commands/cmd_client_peers.h"
+#include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/transactions/scripting/cmd_script.h"
 
@@ -135,6 +136,7 @@ bool cmd_pause_delays(struct core *core, struct session *session, const struct c
     const struct cmd_pause *pause = core->pause;
     if (session_is_proxy(session) || session_is_upstream(session) || has_begun(&session->head))
         return false;
+    if (probe_owns(session)) return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
     /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */
     if (traits_is_internal(command) && session->id == pause->session &&

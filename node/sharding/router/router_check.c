@@ -2,6 +2,7 @@
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
+#include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
@@ -242,7 +243,7 @@ void router_check(const struct core *core)
     LIST_EACH(const struct router_client, client, &router->clients, all) {
         CHECK(client->router == router);
         check_client(client);
-        client_count++;
+        client_count += !probe_owns(client->session);
     }
 
     /* A client that is not listed misses the ticks that detect a lost replica. One too many has a freed session. */

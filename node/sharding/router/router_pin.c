@@ -21,6 +21,15 @@
 
 #define DOWN_TEXT "CLUSTERDOWN no replica of the shard is available: try again later"
 
+bool router_pin_set(struct core *core, struct session *session, uint8_t shard)
+{
+    struct router *router = router_of(core);
+    const uint64_t node = router != NULL ? router_replica(router, shard) : 0;
+    if (node == 0) return false;
+    router_client_of(router, session)->pin = (struct bus_address){.node = node, .shard = shard};
+    return true;
+}
+
 bool router_pin_is_set(const struct session *session)
 {
     return session->route != NULL && ((const struct router_client *)session->route)->pin.node != 0;

@@ -8,8 +8,11 @@
 
 #include "node/sharding/router/target.h"
 
+struct core;
 struct router_client;
 
+/* Pins a new session to the replica of @shard that clients use. Returns false if there is none. */
+bool router_pin_set(struct core *core, struct session *session, uint8_t shard);
 bool router_pin_is_set(const struct session *session);
 /* Returns the error for a command of a pinned client that would act on the wrong shards, or NULL. */
 const char *router_pin_refusal(const struct router_client *client, const struct call *call);
