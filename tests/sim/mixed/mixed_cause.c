@@ -297,6 +297,8 @@ static void sample(const struct mixed *mixed)
         sample_network(sim, monitor, now_ms);
         sample_cores(sim, monitor, now_ms);
         sample_clocks(sim, monitor);
+    } else if (mixed->features.sickens && sim->counts.freezes > 0) {
+        sample_cores(sim, monitor, now_ms); /* See mixed_trouble_throttle(). */
     }
     sample_starts(sim, monitor, now_ms);
     sample_leaders(sim, monitor, now_ms);

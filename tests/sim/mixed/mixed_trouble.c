@@ -1,7 +1,7 @@
 /* mixed_trouble.c - slow links, an overload, a sick node, and the outage of a single shard.
  *
- * The first three excuse no error. The last shows which requests depend on a shard: most random
- * faults hit whole nodes, and thereby all shards. */
+ * Of the first three, only a throttled thread excuses errors. The last shows which requests depend on a shard: most
+ * random faults hit whole nodes, and thereby all shards. */
 #include "node/monitoring/health.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/sim_fault.h"
