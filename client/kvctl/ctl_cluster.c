@@ -319,8 +319,12 @@ static void warn_if_unfit(const struct ctl *ctl, const char *name)
     unrouted.shard = NULL;
     if (ctl_access_connect(&unrouted, address[0] != 0 ? address : ctl_nodes(ctl), &kv) == KV_OK &&
         ctl_query(kv, "KV.DOCTOR", NULL, &reply) == KV_OK) {
-        const char *reason = ctl_field_text(ctl_field(reply, "unfit_leaders"), name);
-        if (reason[0] != 0) {
+        const struct kv_reply *unfit = ctl_field(reply, "unfit_leaders");
+        const size_t count = unfit->type == KV_MAP ? unfit->count : ctl_count_of(unfit, SIZE_MAX);
+        for (size_t i = 0; i + 1 < count; i += 2) {
+            const struct kv_reply *member = &unfit->items[i];
+            if (member->type != KV_STRING || strcasecmp(member->data, name) != 0) continue;
+            const char *reason = ctl_field_text(unfit, member->data);
             ctl_note(ctl, &(struct ctl_progress){0},
                      "warning: %s will pass the leadership on to any healthier voter, because it "
                      "reports that %s: see `kvctl doctor`, or set avoid-sick-nodes to no",
