@@ -6,9 +6,11 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/runtime/exit_history.h"
+#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define REPORT_ROUNDS 4u
+#define JITTER_MS 120u
 #define STUCK_ROUNDS (HEALTH_IDLE_PROBE_MS / HEALTH_ROUND_MS + 3u)
 /* An echo may wait for several iterations, and the kernel makes a busy thread wait longer than an idle one. */
 #define WORK_ITERATIONS 4u
@@ -289,7 +291,9 @@ static void run_round(struct core *core, health_router *router)
     if (core->net->stuck_thread_count != NULL)
         evidence.has_stuck_thread = core->net->stuck_thread_count() > 0;
 
-    node->round_ms = core->now_ms + HEALTH_ROUND_MS;
+    /* At a fixed interval, all samples may fall into the bursts of a periodically throttled thread. */
+    node->round_ms = core->now_ms + HEALTH_ROUND_MS - JITTER_MS / 2 +
+                     hash64_seeded(&core->now_ms, sizeof core->now_ms, core->seed) % JITTER_MS;
     node->report = (struct health_report){.node = core->peers->self.node_id};
     health_echo_summarize(core, &node->report);
     collect_replicas(core, &evidence);
