@@ -8,6 +8,7 @@
 #define WRITE_US_MIN 20000u
 #define SLOW_DISK_US 50000u /* Such a disk should not lead, even if it has never been faster. */
 #define CONFIRM_ROUNDS 2u
+#define TRANSFER_ROUNDS 3u
 #define CONNECT_ROUNDS 4u   /* Nodes notice a start at different times. */
 #define ATTRIBUTE_ROUNDS 5u /* Packet loss at the other end may show on one of its links first. */
 #define REPROBE_ROUNDS 6u   /* By then, the other nodes have probed the shard again. */
@@ -294,6 +295,8 @@ static void recover(struct health_state *state)
         state->relieved = cause;
     state->symptom_count = 0;
     state->clean_count++;
+    /* During the transfer that this verdict causes, the shard serves no node, which hides the symptom. */
+    if (cause == HEALTH_SHARD_UNREACHABLE && state->clean_count <= TRANSFER_ROUNDS) return;
 
     if (state->clean_count > CONFIRM_ROUNDS) state->symptom = HEALTH_NO_CAUSE;
     if (state->clean_count > HEALTH_HOLD_ROUNDS) state->relieved = HEALTH_NO_CAUSE;

@@ -74,7 +74,7 @@ static bool can_probe(const struct core *core, uint32_t shard, health_router *ro
 static bool is_due(const struct health_route *route)
 {
     for (uint32_t i = 0; i < HEALTH_SAMPLES; i++) {
-        if (route->delays.samples_us[i] >= HEALTH_THREAD_US_MIN) return true;
+        if (route->delays.samples_us[i] >= HEALTH_THREAD_US_MIN / 2) return true;
     }
     return route->miss_count > 0 || route->age >= HEALTH_IDLE_PROBE_MS / HEALTH_ROUND_MS;
 }
