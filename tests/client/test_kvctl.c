@@ -345,8 +345,8 @@ TEST(kvctl, leader)
     fake_step(&fake, FAKE_REPLY, "-ERR no such member\r\n");
     result = RUN(&fake, "leader", "transfer", "node9");
     expect(&result, 1, "", "kvctl: ERR no such member\n");
-    expect_log(&fake, "KV.INDEX\nKV.INDEX\nKV.ROUTE 7\nKV.TRANSFER node2\nKV.TRANSFER "
-                      "node2\nKV.TRANSFER node9\n");
+    expect_log(&fake, "KV.INDEX\nKV.INDEX\nKV.ROUTE 7\nKV.TRANSFER node2\nKV.DOCTOR\n"
+                      "KV.TRANSFER node2\nKV.DOCTOR\nKV.TRANSFER node9\n");
     fake_stop(&fake);
 }
 
