@@ -97,10 +97,10 @@ UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|
               "|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
 SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search|copy_.*"
 SERVER_UNDER_ASAN = ("encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
-                     "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback|wait_events")
+                     "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback|wait_events|caching|crashes|health")
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
               "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics"
-              "|search_cursors|encryption|encryption_guards|one_server")
+              "|search_cursors|encryption|encryption_guards|one_server|health")
 UNDER_QEMU = "golden|json|search|scripts|cross_shard|transactions"
 
 # The gate's seeds. Only a range of 50 seeds or more checks that every kind of fault has occurred.
