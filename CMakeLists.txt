@@ -115,7 +115,8 @@ if(ctl_sources AND TARGET kvclient_static)
   # Its commands are a library so that tests can call their parts.
   list(REMOVE_ITEM ctl_sources ${PROJECT_SOURCE_DIR}/client/kvctl/kvctl.c)
   # Of the server's libraries only what reads and writes files is taken: libuv is not needed to run it.
-  kv_library(kv_ctl ${ctl_sources} LINK kvclient_static kv_core PkgConfig::SSL PkgConfig::EXPAT PkgConfig::JANSSON)
+  kv_library(kv_ctl ${ctl_sources} LINK kvclient_static kv_core PkgConfig::SSL PkgConfig::EXPAT PkgConfig::JANSSON
+    PkgConfig::ZLIB)
   target_include_directories(kv_ctl SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
   add_executable(kvctl client/kvctl/kvctl.c)
   target_link_libraries(kvctl PRIVATE kv_ctl)

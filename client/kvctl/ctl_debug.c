@@ -1,17 +1,20 @@
 #include "client/kvctl/ctl_debug.h"
 
-#include <errno.h>
+#include <ctype.h>
 #include <stdio.h>
-#include <unistd.h>
+#include <stdlib.h>
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_redact.h"
 #include "client/kvctl/ctl_util.h"
+#include "client/kvctl/tar_gz.h"
 #include "node/config/version.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define WORDS_MAX 3u
+#define DIRECTORY_SIZE 64u
 
 static const struct section {
     const char *name;
@@ -20,6 +23,7 @@ static const struct section {
 } sections[] = {
     {"status", {"KV.STATUS"}, ctl_redact_map},
     {"exits", {"KV.CRASHES"}, ctl_redact_exits},
+    {"events", {"KV.OVERVIEW"}, ctl_redact_events},
     {"doctor", {"KV.DOCTOR"}, ctl_redact_map},
     {"disk", {"KV.DISK"}, ctl_redact_map},
     {"info", {"INFO", "everything"}, ctl_redact_info},
@@ -71,15 +75,37 @@ static enum ctl_exit with_members(struct ctl *ctl, const struct ctl_args *args,
 
 /* ---- the bundle ------------------------------------------------------------------------------- */
 
-/* Sets @exit if anything is missing. */
-static json_t *collect_member(const struct ctl *ctl, const struct ctl_doctor_member *member,
-                              enum ctl_exit *exit)
+/* Takes @value. */
+static void add_file(struct buf *archive, const char *directory, const char *name, json_t *value)
 {
-    json_t *node = json_pack("{s:s, s:b, s:b}", "name", member->row.name, "voter",
-                             member->row.is_voter, "reachable", member->answer != NULL);
+    char path[TAR_GZ_NAME_SIZE_MAX + 1];
+    struct buf text = {0};
+    char *dump = json_dumps(value, JSON_INDENT(1));
+    CHECK(dump != NULL);
+    buf_printf(&text, "%s\n", dump);
+    (void)snprintf(path, sizeof path, "flashkv-bundle/%s%s.json", directory, name);
+    tar_gz_add(archive, path, buf_slice(&text), (uint64_t)ctl_wall_ms() / 1000);
+    buf_close(&text);
+    free(dump);
+    json_decref(value);
+}
+
+/* Two members can share a name during a replacement. A name from a node must not become another path. */
+static void name_directory(char directory[DIRECTORY_SIZE], uint32_t number, const char *member)
+{
+    (void)snprintf(directory, DIRECTORY_SIZE, "%u-%.48s/", number, member);
+    for (char *at = directory; at[1] != 0; at++) {
+        if (!isalnum((unsigned char)*at) && strchr("-_.", *at) == NULL) *at = '_';
+    }
+}
+
+/* Sets @exit if anything is missing. */
+static void collect_member(const struct ctl *ctl, const struct ctl_doctor_member *member,
+                           const char *directory, struct buf *archive, enum ctl_exit *exit)
+{
     if (member->answer == NULL) {
         *exit = report_missing(ctl, member, "look for a crash report in its log");
-        return node;
+        return;
     }
     for (size_t i = 0; i < sizeof sections / sizeof sections[0]; i++) {
         const struct section *section = &sections[i];
@@ -91,30 +117,16 @@ static json_t *collect_member(const struct ctl *ctl, const struct ctl_doctor_mem
 
         /* The text of an error may name the user, so it stays out of the file. */
         const enum kv_err err = kv_command(member->answer->kv, KV_READ, words, count, &reply);
-        json_object_set_new(node, section->name,
-                            err == KV_OK ? section->redact(reply) : json_null());
-        if (err == KV_OK) continue;
+        if (err == KV_OK) {
+            add_file(archive, directory, section->name, section->redact(reply));
+            continue;
+        }
         /* An older release has nothing to collect for a command that it lacks. */
         if (strstr(kv_message(member->answer->kv), "unknown command") == NULL)
             *exit = ctl_exit_of(err);
         ctl_note(ctl, &(struct ctl_progress){0}, "%s: '%s' is left out: %s", member->row.name,
                  section->name, kv_message(member->answer->kv));
     }
-    return node;
-}
-
-/* Returns 0 or an errno value. */
-static int write_new_file(const char *path, const json_t *bundle)
-{
-    FILE *file = fopen(path, "wxe");
-    if (file == NULL) return errno;
-    const bool is_written = json_dumpf(bundle, file, JSON_INDENT(1)) == 0 &&
-                            fputc('\n', file) != EOF;
-    if (fclose(file) == 0 && is_written) return 0;
-
-    const int code = errno != 0 ? errno : EIO;
-    (void)unlink(path); /* The first error is the one to report. */
-    return code;
 }
 
 static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
@@ -122,14 +134,24 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
 {
     const char *path = args->words[0].data;
     enum ctl_exit exit = CTL_DONE;
+    struct buf archive = {0};
     json_t *nodes = json_array();
-    for (uint32_t i = 0; i < doctor->member_count; i++)
-        json_array_append_new(nodes, collect_member(ctl, &doctor->members[i], &exit));
-    json_t *bundle = json_pack("{s:I, s:s, s:s, s:o}", "time_ms", (json_int_t)ctl_wall_ms(),
-                               "kvctl_version", KV_VERSION, "kvctl_commit", version_commit, "nodes",
-                               nodes);
-    const int code = write_new_file(path, bundle);
-    json_decref(bundle);
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_member *member = &doctor->members[i];
+        char directory[DIRECTORY_SIZE];
+        name_directory(directory, i + 1, member->row.name);
+        collect_member(ctl, member, directory, &archive, &exit);
+        json_array_append_new(nodes, json_pack("{s:s, s:b, s:b, s:s}", "name", member->row.name,
+                                               "voter", member->row.is_voter, "reachable",
+                                               member->answer != NULL, "directory", directory));
+    }
+    add_file(&archive, "", "bundle",
+             json_pack("{s:I, s:s, s:s, s:o}", "time_ms", (json_int_t)ctl_wall_ms(),
+                       "kvctl_version", KV_VERSION, "kvctl_commit", version_commit, "nodes",
+                       nodes));
+
+    const int code = tar_gz_write(&archive, path);
+    buf_close(&archive);
     if (code != 0)
         return ctl_complain(ctl, CTL_REFUSED, "file", "cannot write %s: %s; choose another file",
                             path, strerror(code));

@@ -15,6 +15,8 @@ static const char harmless_fields[] =
 /* Names and paths that an operator chooses. They may look like numbers or switches. */
 static const char private_fields[] = "zone availability-zone availability_zone sentinel-master "
                                      "data dir audit config config_file aclfile unixsocket";
+/* The text of a flush names its user and client. */
+static const char harmless_events[] = "leader member link repair snapshot start stall disk";
 static const char switches[] = "yes no on off auto";
 /* A script can make up other codes. */
 static const char error_codes[] = "ERR WRONGTYPE CLUSTERDOWN UNCERTAIN TRYAGAIN OOM NOSPACE TOOBIG "
@@ -169,6 +171,20 @@ json_t *ctl_redact_exits(const struct kv_reply *reply)
                 json_array_append_new(lines, string_if(true, line));
         }
         json_object_set_new(record, "report", lines);
+        json_array_append_new(list, record);
+    }
+    return list;
+}
+
+json_t *ctl_redact_events(const struct kv_reply *reply)
+{
+    const struct kv_reply *events = ctl_field(reply, "events");
+    json_t *list = json_array();
+    for (size_t i = 0; i < ctl_count_of(events, SIZE_MAX); i++) {
+        const struct kv_reply *event = &events->items[i];
+        const bool is_harmless = lists(harmless_events, text_of(ctl_field(event, "kind")));
+        json_t *record = scalars_of(event);
+        set(record, slice_text("text"), string_if(is_harmless, text_of(ctl_field(event, "text"))));
         json_array_append_new(list, record);
     }
     return list;

@@ -10,10 +10,11 @@
 
 /* A map, whose values may be lists of maps. */
 json_t *ctl_redact_map(const struct kv_reply *reply);
-/* The replies of INFO, CONFIG GET, KV.CRASHES and KV.SHARD LIST. */
+/* The replies of INFO, CONFIG GET, KV.CRASHES, KV.OVERVIEW and KV.SHARD LIST. */
 json_t *ctl_redact_info(const struct kv_reply *reply);
 json_t *ctl_redact_options(const struct kv_reply *reply);
 json_t *ctl_redact_exits(const struct kv_reply *reply);
+json_t *ctl_redact_events(const struct kv_reply *reply);
 json_t *ctl_redact_shards(const struct kv_reply *reply);
 
 #endif

@@ -119,8 +119,9 @@ static const struct ctl_command commands[] = {
      "unless --yes; --force: even if a member is down, or an older kvctl is reading backup data",
      0, 0, BIT(CTL_YES) | BIT(CTL_DRY_RUN) | BIT(CTL_FORCE), ctl_upgrade_finalize, false},
     {"debug", "bundle", "FILE",
-     "write the crash reports, findings, statistics and options of all nodes to a new JSON file "
-     "for a bug report, without data or secrets",
+     "write the crash reports, findings, recent events, statistics and options of all nodes to a "
+     "new "
+     ".tar.gz file for a bug report, without data or secrets",
      1, 1, 0, ctl_debug_bundle, true},
     {"debug", "unblock", "[--yes]",
      "allow the requests that have crashed a node again; asks first, unless --yes", 0, 0,

@@ -63,6 +63,7 @@ kv_need(URING liburing 2.3 liburing)
 kv_need(CURL libcurl 7.84 libcurl)
 kv_need(EXPAT expat 2.4 expat)
 kv_need(JANSSON jansson 2.13 jansson)
+kv_need(ZLIB zlib 1.2.11 zlib)
 kv_need(LUA lua5.1 5.1.5 "Lua 5.1")
 kv_need(BITOP lua5.1-bitop 1.0 lua-bitop)
 # node/lua/sandbox_intern.c replaces two internal functions of Lua, which needs the static library of this very release.

@@ -334,6 +334,15 @@ class SlowAclFile(Case):
 
 
 class Bundle(Case):
+    def unpack(self, path):
+        """Returns each member's entry with its files, by the member's name."""
+        directory = Path(f"{path}.files")
+        directory.mkdir()
+        subprocess.run(["tar", "-xzf", path, "-C", directory], check=True, timeout=60)
+        (top,) = directory.iterdir()
+        return {row["name"]: row | {file.stem: json.loads(file.read_text()) for file in (top / row["directory"]).glob("*")}
+                for row in json.loads((top / "bundle.json").read_text())["nodes"]}
+
     def test_it_has_the_crash_but_nothing_private_even_without_a_quorum(self):
         cluster = self.start(Cluster(3, cluster_token="918273645546", http_password="918273645546", slowlog_log_slower_than=0,
                                      zone="918273645546", sentinel_master="918273645546"))
@@ -347,14 +356,18 @@ class Bundle(Case):
         self.finds(cluster, "crashed")
 
         for reachable, code in (3, 0), (1, 3):
-            path = Path(cluster.directory, f"bundle{reachable}.json")
+            path = Path(cluster.directory, f"bundle{reachable}.tar.gz")
             self.assertEqual(code, cluster.kvctl("debug", "bundle", path, nodes=[node], timeout=60).returncode)
-            self.assertEqual([], re.findall(r"(?i).*(?:private|918273645546|127\.0\.0\.1|/data).*", path.read_text()))
-            nodes = {row["name"]: row for row in json.loads(path.read_text())["nodes"]}
+            text = gzip.decompress(path.read_bytes()).decode()
+            self.assertEqual([], re.findall(r"(?i).*(?:private|918273645546|127\.0\.0\.1|/data).*", text))
+            nodes = self.unpack(path)
             self.assertEqual(reachable, sum(row["reachable"] for row in nodes.values()))
             own = nodes[node.name]
             self.assertIn("command: json.get", own["exits"][0]["report"])
             self.assertIn("crashed", [finding["code"] for finding in own["doctor"]["findings"]])
+            events = {event["kind"]: event["text"] for event in own["events"]}
+            self.assertRegex(events["leader"], "leads in term")
+            self.assertEqual("(redacted)", events["flush"])
             self.assertEqual("0", own["options"]["slowlog-log-slower-than"])
             self.assertTrue(own["info"]["used_memory"] and own["disk"]["files"] and own["shards"])
             self.assertIn("File exists", cluster.kvctl("debug", "bundle", path, timeout=60).stderr)
@@ -365,11 +378,11 @@ class Bundle(Case):
         cluster = self.start(Cluster(3))
         cluster.leader().call("ACL", "SETUSER", "app", "on", ">password", "+@all", "-kv.disk")
         wait_until("all nodes have the user", lambda: all(b"app" in node.call("ACL", "USERS") for node in cluster.nodes))
-        path = Path(cluster.directory, "bundle.json")
+        path = Path(cluster.directory, "bundle.tar.gz")
         result = cluster.kvctl("--user", "app", "--pass", "password", "debug", "bundle", path)
         self.assertEqual(1, result.returncode)
         self.assertRegex(result.stderr, "(?s)'disk' is left out: NOPERM.*incomplete")
-        self.assertTrue(json.loads(path.read_text())["nodes"][0]["info"])
+        self.assertTrue(self.unpack(path)[cluster.nodes[0].name]["info"])
 
         cluster.nodes[0].kill()
         result = cluster.kvctl("--user", "app", "--pass", "wrong", "debug", "bundle", path)
