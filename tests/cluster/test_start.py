@@ -3,6 +3,7 @@
 
 import json
 import os
+import select
 import signal
 import socket
 import unittest
@@ -56,6 +57,21 @@ class Alone(unittest.TestCase):
         wait_log(self.node, "'own' is not an address of this machine (203.0.113.7)")
         self.names.set(own=["127.0.0.1"])
         self.node.wait_serving()
+
+    def test_a_pipe_is_read_whole_or_rejected(self):
+        pipe = os.path.join(self.directory, "pipe")
+        os.mkfifo(pipe)
+        self.node.start({"aclfile": pipe})
+        self.assertEqual(EXIT_CONFIG, self.node.wait_exit(20))
+        wait_log(self.node, "aclfile", "it is an empty pipe")
+
+        with open(pipe, "r+b", buffering=0) as writer:
+            writer.write(b"log-level = info\n")
+            self.node.start({"config": pipe})
+            wait_until("the node has read the first line", lambda: not select.select([writer], [], [], 0)[0])
+            writer.write(b"max-connections = 77\n")
+        self.node.wait_serving()
+        self.assertEqual(b"77", self.node.call("CONFIG", "GET", "max-connections")[1])
 
     def test_a_signal_ends_the_wait(self):
         for number in (signal.SIGTERM, signal.SIGINT):

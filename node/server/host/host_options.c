@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/commands/manual.h"
@@ -31,6 +32,13 @@ enum err host_options_read(const char *option, const char *path, struct buf *tex
         SAY("%s: cannot open %s: %s", option, path, strerror(errno));
         return ERR_INVALID;
     }
+
+    /* A pipe without a writer does not block open(), but looks like an empty file: one without passwords. */
+    struct stat status;
+    const bool is_pipe = fstat(file, &status) == 0 && S_ISFIFO(status.st_mode);
+    const uint64_t size = text->size;
+    if (is_pipe) (void)fcntl(file, F_SETFL, 0); /* If this fails, so does an early read. */
+
     enum err err = OK;
     for (;;) {
         uint8_t *room = buf_reserve(text, 4096);
@@ -44,7 +52,9 @@ enum err host_options_read(const char *option, const char *path, struct buf *tex
         break;
     }
     (void)close(file);
-    return err;
+    if (err != OK || !is_pipe || text->size > size) return err;
+    SAY("%s: cannot read %s: it is an empty pipe; use a regular file", option, path);
+    return ERR_INVALID;
 }
 
 static enum err load_file(struct config *config, const char *path, struct slice text, char *message)
