@@ -11,7 +11,7 @@ static const char harmless_fields[] =
     "name node member id role leader version kind state code severity write_amplification "
     "zone_tolerance flashkv_git_sha1 redis_mode os socket_io disk_io maxmemory_policy raft_role "
     "raft_leader maxmemory-policy reads pipeline-order ttl-downtime data-layout client-scope hnsw "
-    "log-level log-format notify-keyspace-events";
+    "appendfsync log-level log-format notify-keyspace-events";
 /* Names and paths that an operator chooses. They may look like numbers or switches. */
 static const char private_fields[] = "zone availability-zone availability_zone sentinel-master "
                                      "data dir audit config config_file aclfile unixsocket";
@@ -50,6 +50,7 @@ static bool contains(struct slice text, const char *part)
 static bool is_quantity(struct slice text)
 {
     uint32_t dot_count = 0;
+    if (text.size > 2 && text.data[text.size - 1] == 'b') text.size--; /* As in "512mb". */
     for (uint64_t i = 0; i < text.size; i++) {
         const char *allowed = i > 0 && i + 1 == text.size ? "0123456789kmgtBKMGT%" : "0123456789.-";
         if (strchr(allowed, text.data[i]) == NULL) return false;
