@@ -29,9 +29,10 @@ static void check_blocked(struct core *core)
         if (!poison_is_active(core, entry)) continue;
         doctor_observe(
             core, DOCTOR_BLOCKED, FINDING_WARNING, "", 0,
-            "Stop the client that gets the error, and restart the node. The block ends "
-            "at most 5 minutes later, or with `kvctl debug unblock`.",
-            "A '%s' request has crashed or hung a node. Identical requests fail with CRASHED.",
+            "Stop the client that gets the error, and restart any node that is down. The block "
+            "ends "
+            "at most 5 minutes after its return, or with `kvctl debug unblock`.",
+            "The command '%s' has crashed or hung a node. Identical requests fail with CRASHED.",
             entry->fingerprint.name);
         return;
     }
