@@ -5,7 +5,13 @@
 #include "node/runtime/context.h"
 #include "node/session/session.h"
 #include "node/session/traits.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/base/limits.h"
+#include "storage/base/sha1.h"
+
+/* A signal handler computes the digest of a script, and must return long before the next sample. */
+#define SCRIPT_SIZE_MAX MIB
 
 const char *fingerprint_name(const struct command *command)
 {
@@ -26,22 +32,47 @@ static struct fingerprint_request unwrap(struct fingerprint_request request)
     return request;
 }
 
+/* A client may send EVALSHA first and retry with EVAL, as ioredis does after it reconnects. The script's digest
+ * therefore replaces the first two arguments of both. */
+static bool has_digest(struct fingerprint_request request)
+{
+    if (request.count < 2) return false;
+    if (request.command->script == SCRIPT_BY_SHA) return request.args[1].size == SHA1_TEXT_SIZE;
+    return request.command->script == SCRIPT_BY_TEXT && request.args[1].size <= SCRIPT_SIZE_MAX;
+}
+
 static uint64_t size_of(struct fingerprint_request request)
 {
-    uint64_t size = 0;
-    for (uint32_t i = 0; i < request.count; i++) size += request.args[i].size;
+    const uint32_t first = has_digest(request) ? 2 : 0;
+    uint64_t size = first > 0 ? SHA1_TEXT_SIZE : 0;
+    for (uint32_t i = first; i < request.count; i++) size += request.args[i].size;
     return size;
+}
+
+/* The case of a command's name or a digest makes no difference. */
+static uint64_t hash_folded(struct slice word, uint32_t padded_size)
+{
+    uint8_t folded[SHA1_TEXT_SIZE] = {0};
+    STATIC_CHECK(FINGERPRINT_NAME_SIZE <= SHA1_TEXT_SIZE, "a name fits too");
+    for (uint64_t i = 0; i < word.size && i < padded_size; i++) folded[i] = word.data[i] | 0x20;
+    return hash64(folded, padded_size);
+}
+
+static uint64_t hash_digest(struct fingerprint_request request)
+{
+    char digest[SHA1_TEXT_SIZE + 1];
+    if (request.command->script == SCRIPT_BY_SHA)
+        return hash_folded(request.args[1], SHA1_TEXT_SIZE);
+    sha1_text(request.args[1], digest);
+    return hash_folded(slice_text(digest), SHA1_TEXT_SIZE);
 }
 
 static uint64_t hash_of(struct fingerprint_request request)
 {
-    /* The case of the name makes no difference. */
-    uint8_t name[FINGERPRINT_NAME_SIZE] = {0};
-    for (uint64_t i = 0; i < request.args[0].size && i < sizeof name; i++)
-        name[i] = request.args[0].data[i] | 0x20;
-
-    uint64_t hash = hash64(name, sizeof name);
-    for (uint32_t i = 1; i < request.count; i++)
+    const bool is_script = has_digest(request);
+    uint64_t hash = is_script ? hash_digest(request)
+                              : hash_folded(request.args[0], FINGERPRINT_NAME_SIZE);
+    for (uint32_t i = is_script ? 2 : 1; i < request.count; i++)
         hash = hash64_seeded(request.args[i].data, request.args[i].size, hash);
     return hash;
 }
