@@ -33,8 +33,11 @@ enum err exit_file_write(struct disk *disk, const struct exit_history *history,
         exit_history_encode(run, room);
         size = EXIT_SLOT_SIZE;
     }
-    for (uint32_t i = 0; i < history->count; i++, size += EXIT_SLOT_SIZE)
-        exit_history_encode(&history->list[i], room + size);
+    for (uint32_t i = 0; i < history->count; i++, size += EXIT_SLOT_SIZE) {
+        struct exit_record record = history->list[i];
+        if (exit_history_is_unblocked(history)) memset(record.poison, 0, sizeof record.poison);
+        exit_history_encode(&record, room + size);
+    }
 
     if (size == 0) return disk->remove(disk->context, EXIT_FILE);
     return disk->replace(disk->context, EXIT_FILE, slice_of(room, size));

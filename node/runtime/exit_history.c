@@ -41,6 +41,11 @@ const struct exit_record *exit_history_last_crash(const struct exit_history *his
     return NULL;
 }
 
+bool exit_history_is_unblocked(const struct exit_history *history)
+{
+    return history != NULL && history->is_unblocked != NULL && *history->is_unblocked;
+}
+
 uint64_t exit_history_age_ms(const struct exit_record *record, uint64_t wall_ms)
 {
     return distance(record->restart_ms, wall_ms);

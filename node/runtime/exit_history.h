@@ -35,6 +35,8 @@ struct exit_record {
 struct exit_history {
     uint32_t streak; /* The runs in a row before this one that ended uncleanly. */
     uint32_t count;
+    /* Any thread may set this flag, which voids the poison of all records. NULL: nobody stores the history. */
+    _Atomic bool *is_unblocked;
     struct exit_record list[EXIT_HISTORY_MAX]; /* Newest first. */
 };
 
@@ -43,6 +45,8 @@ uint32_t exit_history_count(const struct exit_history *history, uint64_t wall_ms
                             uint64_t window_ms);
 /* Returns the newest crash, or NULL. @history may be NULL. */
 const struct exit_record *exit_history_last_crash(const struct exit_history *history);
+/* True once an operator has ended the blocks of this run. @history may be NULL. */
+bool exit_history_is_unblocked(const struct exit_history *history);
 /* The time since the node started again after @record. */
 uint64_t exit_history_age_ms(const struct exit_record *record, uint64_t wall_ms);
 

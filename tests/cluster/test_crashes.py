@@ -2,6 +2,7 @@
 """Crash reports, requests that crash or hang a node, and the bundle for a bug report."""
 
 import gzip
+import hashlib
 import json
 import os
 import re
@@ -100,6 +101,23 @@ class Reports(Case):
         self.assertRegex(outcome(node, ["AUTH", "reader", "password"], ["KV.CRASHES"], ["KV.CRASHES", "UNBLOCK"]), "SIGSEGV.*NOPERM")
         self.assertIn("CRASHED", outcome(node, read("segfault")))
 
+    def test_a_restart_does_not_restore_a_block_that_was_ended(self):
+        for is_clean in True, False:
+            (node,) = self.start(Cluster(1)).nodes
+            outcome(node, read("segfault"))
+            restart(node)
+            history = Path(node.data, "exits")
+            stored = history.read_bytes()
+            node.call("KV.CRASHES", "UNBLOCK")
+            if is_clean:
+                node.terminate()
+            else:
+                wait_until("the file is replaced", lambda history=history, stored=stored: history.read_bytes() != stored, 30)
+                node.kill()
+            restart(node)
+            self.assertEqual(b"crash", exits(node)[-1][b"kind"])
+            self.assertEqual("lost", outcome(node, read("segfault")))
+
     def test_the_golden_history_is_read(self):
         (node,) = self.start(Cluster(1, encryption_key_file=None)).nodes
         node.terminate()
@@ -166,6 +184,18 @@ class Poison(Case):
             leader, follower = cluster.leader(), cluster.followers()[0]
             self.assertRegex(outcome(follower, request), "UNCERTAIN|CRASHED")
             self.assertIs(leader, self.expect_one_victim(cluster, follower, request))
+
+    def test_eval_and_evalsha_are_the_same_request(self):
+        script = "return redis.call(unpack(ARGV))"
+        forms = [("EVALSHA", hashlib.sha1(script.encode()).hexdigest().upper()), ("EVAL", script)]
+        cluster = self.start(Cluster(3, park=30_000))
+        cluster.leader().call("SCRIPT", "LOAD", script)
+        for bug, (first, retry) in ("segfault", forms), ("assertion", forms[::-1]):
+            cluster.wait_connected()
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            self.assertEqual("lost", outcome(leader, (*first, 0, *read(bug))))
+            self.assertIs(leader, self.expect_one_victim(cluster, follower, (*retry, 0, *read(bug))))
+            self.assertIn("word", outcome(follower, (*retry, 0, *read("w"))))
 
     def test_kv_once_and_kv_txn_are_blocked_themselves(self):
         cluster = self.start(Cluster(3, park=30_000))
@@ -368,6 +398,7 @@ class Bundle(Case):
             events = {event["kind"]: event["text"] for event in own["events"]}
             self.assertRegex(events["leader"], "leads in term")
             self.assertEqual("(redacted)", events["flush"])
+            self.assertRegex(own["options"]["max-inflight"], r"^\d+mb$")
             self.assertEqual("0", own["options"]["slowlog-log-slower-than"])
             self.assertTrue(own["info"]["used_memory"] and own["disk"]["files"] and own["shards"])
             self.assertIn("File exists", cluster.kvctl("debug", "bundle", path, timeout=60).stderr)

@@ -155,6 +155,8 @@ static void clear(struct core *core)
 
 void poison_clear(struct core *core)
 {
+    const struct exit_history *exits = core->net->exits;
+    if (exits != NULL && exits->is_unblocked != NULL) *exits->is_unblocked = true;
     clear(core);
     send_to_local_cores(core, slice_text(""));
 }
@@ -300,7 +302,8 @@ void poison_check(const struct core *core)
 void poison_start(struct core *core, uint64_t now_ms, uint64_t wall_ms)
 {
     const struct exit_history *exits = core->net->exits;
-    for (uint32_t i = 0; exits != NULL && i < exits->count; i++) {
+    if (exits == NULL || exit_history_is_unblocked(exits)) return;
+    for (uint32_t i = 0; i < exits->count; i++) {
         struct poison_entry entry;
         const uint64_t age_ms = exit_history_age_ms(&exits->list[i], wall_ms);
         if (age_ms >= POISON_MS || !decode(exits->list[i].poison, now_ms, &entry)) continue;

@@ -75,7 +75,7 @@ bool poison_blocks(struct core *core, const struct command *command, const struc
                    uint32_t count);
 
 bool poison_is_active(struct core *core, const struct poison_entry *entry);
-/* Ends the blocks in all cores of this node. */
+/* Ends the blocks in all cores of this node, and keeps a restart from restoring them. */
 void poison_clear(struct core *core);
 void poison_check(const struct core *core);
 

@@ -5,8 +5,10 @@
 
 #include "node/metadata/bootstrap/identity.h"
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_work.h"
 
-static struct exit_history history;
+static _Atomic bool is_unblocked;
+static struct exit_history history = {.is_unblocked = &is_unblocked};
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. */
 static struct disk *directory;                           /* NULL: nothing more is written. */
 static bool is_initialized; /* A file in a new directory would make that look foreign. */
@@ -59,6 +61,19 @@ static void save(struct exit_record *run, bool is_last)
 void host_exits_begin_run(void)
 {
     save(&(struct exit_record){.kind = EXIT_KIND_UNREPORTED}, false);
+}
+
+static void save_run(void *unused)
+{
+    (void)unused;
+    host_exits_begin_run();
+}
+
+void host_exits_tick(uv_loop_t *loop)
+{
+    static struct host_work work = {.name = "exit history", .run = save_run};
+    static bool has_started;
+    if (is_unblocked && !has_started) has_started = host_work_start(&work, loop);
 }
 
 void host_exits_save_crash(struct exit_record *record)

@@ -2,6 +2,8 @@
 #ifndef KV_SERVER_HOST_HOST_EXITS_H
 #define KV_SERVER_HOST_HOST_EXITS_H
 
+#include <uv.h>
+
 #include "node/runtime/exit_file.h"
 
 /* Empty until host_exits_open(), and constant afterwards. */
@@ -11,6 +13,8 @@ const struct exit_history *host_exits_history(void);
 void host_exits_open(struct disk *disk);
 /* Records that the node runs. A start that is refused earlier leaves the directory unchanged. */
 void host_exits_begin_run(void);
+/* Call every few seconds. Stores the end of the blocks in the background, in case the node is killed. */
+void host_exits_tick(uv_loop_t *loop);
 /* Sets the kind and time of @record, and stores it. Any thread may call this. */
 void host_exits_save_crash(struct exit_record *record);
 /* Records a clean shutdown. */

@@ -414,6 +414,7 @@ static void on_log_timer(uv_timer_t *timer)
         (void)host_work_start(&host->log_rotation, timer->loop); /* The timer repeats. */
     }
     host_auth_tick();
+    host_exits_tick(timer->loop);
     host_log_report_suppressed();
 }
 
