@@ -63,7 +63,7 @@ class Alone(unittest.TestCase):
         os.mkfifo(pipe)
         self.node.start({"aclfile": pipe})
         self.assertEqual(EXIT_CONFIG, self.node.wait_exit(20))
-        wait_log(self.node, "aclfile", "it is an empty pipe")
+        wait_log(self.node, "aclfile", "the pipe is empty")
 
         with open(pipe, "r+b", buffering=0) as writer:
             writer.write(b"log-level = info\n")

@@ -53,7 +53,8 @@ enum err host_options_read(const char *option, const char *path, struct buf *tex
     }
     (void)close(file);
     if (err != OK || !is_pipe || text->size > size) return err;
-    SAY("%s: cannot read %s: it is an empty pipe; use a regular file", option, path);
+    SAY("%s: cannot read %s: the pipe is empty or was already read; use a regular file", option,
+        path);
     return ERR_INVALID;
 }
 
