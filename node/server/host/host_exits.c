@@ -4,8 +4,12 @@
 #include <time.h>
 
 #include "node/metadata/bootstrap/identity.h"
+#include "node/replication/forwarding/poison.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_work.h"
+#include "storage/base/check.h"
+
+#define UNBLOCK_POLL_MS 10u
 
 static _Atomic bool is_unblocked;
 static struct exit_history history = {.is_unblocked = &is_unblocked};
@@ -69,11 +73,20 @@ static void save_run(void *unused)
     host_exits_begin_run();
 }
 
-void host_exits_tick(uv_loop_t *loop)
+static void on_unblock_timer(uv_timer_t *timer)
 {
     static struct host_work work = {.name = "exit history", .run = save_run};
-    static bool has_started;
-    if (is_unblocked && !has_started) has_started = host_work_start(&work, loop);
+    const bool has_expired = exit_history_age_ms(exit_history_last_crash(&history), wall_ms()) >=
+                             POISON_MS;
+    if (has_expired || (is_unblocked && host_work_start(&work, timer->loop)))
+        (void)uv_timer_stop(timer);
+}
+
+/* Only a node that has just crashed polls, so that no iteration of an event loop pays for this. */
+void host_exits_watch_unblock(uv_timer_t *timer)
+{
+    if (exit_history_last_crash(&history) != NULL)
+        CHECK(uv_timer_start(timer, on_unblock_timer, UNBLOCK_POLL_MS, UNBLOCK_POLL_MS) == 0);
 }
 
 void host_exits_save_crash(struct exit_record *record)

@@ -13,8 +13,9 @@ const struct exit_history *host_exits_history(void);
 void host_exits_open(struct disk *disk);
 /* Records that the node runs. A start that is refused earlier leaves the directory unchanged. */
 void host_exits_begin_run(void);
-/* Call every few seconds. Stores the end of the blocks in the background, in case the node is killed. */
-void host_exits_tick(uv_loop_t *loop);
+/* Stores the end of the blocks as soon as an operator ends them, in case the node is then killed. Keeps the initialized
+ * @timer until the caller closes it. */
+void host_exits_watch_unblock(uv_timer_t *timer);
 /* Sets the kind and time of @record, and stores it. Any thread may call this. */
 void host_exits_save_crash(struct exit_record *record);
 /* Records a clean shutdown. */
