@@ -144,6 +144,7 @@ static struct doctor_problem *add_problem(struct core *core, enum doctor_kind ki
 
 /* The problems of a single replica or shard. Only core 0 observes those of nodes and of the cluster. */
 static const bool is_per_shard[DOCTOR_KINDS] = {[DOCTOR_ELECTIONS] = true,
+                                                [DOCTOR_BLOCKED] = true,
                                                 [DOCTOR_LAGS] = true,
                                                 [DOCTOR_DISK_FULL] = true,
                                                 [DOCTOR_DISK_HANGS] = true,

@@ -26,6 +26,8 @@ static void check_blocked(struct core *core)
 {
     for (uint32_t i = core->poison->count; i-- > 0;) {
         const struct poison_entry *entry = &core->poison->list[i];
+        /* Shard 0 has all other entries too. It gets no suspect of a node that hangs but stays connected. */
+        if (core->shard->id != 0 && entry->kind != POISON_SUSPECT) continue;
         if (!poison_is_active(core, entry)) continue;
         doctor_observe(
             core, DOCTOR_BLOCKED, FINDING_WARNING, "", 0,

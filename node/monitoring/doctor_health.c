@@ -23,7 +23,7 @@ static const struct text {
     [HEALTH_SHARD_UNREACHABLE] =
         {DOCTOR_PROBE_FAILS, "Commands fail on this member, although the shard has a quorum",
          "Check the network between it and the shard's leader. If that works, restart the member."},
-    [HEALTH_CPU_STARVED] = {DOCTOR_CPU_STARVED, "Waits for a CPU delay the member's replies by",
+    [HEALTH_CPU_STARVED] = {DOCTOR_CPU_STARVED, "A lack of CPU time delays the member's replies by",
                             "Check its CPU quota, steal time, swapping and other processes: "
                             "`vmstat 1`."},
     [HEALTH_NETWORK_SLOW] = {DOCTOR_NETWORK_SLOW, "The network delays the member's replies by",

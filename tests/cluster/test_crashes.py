@@ -112,7 +112,7 @@ class Reports(Case):
             if is_clean:
                 node.terminate()
             else:
-                wait_until("the file is replaced", lambda history=history, stored=stored: history.read_bytes() != stored, 30)
+                wait_until("the file is replaced", lambda history=history, stored=stored: history.read_bytes() != stored, 2)
                 node.kill()
             restart(node)
             self.assertEqual(b"crash", exits(node)[-1][b"kind"])
@@ -137,6 +137,13 @@ class Poison(Case):
         (victim,) = set(cluster.nodes) - set(cluster.alive())
         restart(victim)
         return victim
+
+    def wait_shards_connected(self, cluster):
+        for shard in cluster.shards():
+            def is_connected(shard=shard):
+                with cluster.route(shard, cluster.shard_leader(shard)) as client:
+                    return all(row[5] == 1 for row in client.call("KV.MEMBERS"))
+            wait_until("the replicas are connected", is_connected, 60)
 
     def test_a_request_crashes_one_node_until_it_is_unblocked(self):
         cluster = self.start(Cluster(3, park=30_000))
@@ -237,6 +244,15 @@ class Poison(Case):
             self.assertIn("CRASHED", outcome(node, read("endless")))
         self.assertEqual(repr([b"[]"]), outcome(followers[0], read("sluggish")))
 
+    def test_doctor_reports_a_request_that_hangs_a_data_shard(self):
+        cluster = self.start(ShardedCluster(3, shards=2, park=30_000))
+        cluster.run("MOVE", 0, 1)
+        self.wait_shards_connected(cluster)
+        origin = next(node for node in cluster.nodes if node is not cluster.shard_leader(1))
+        self.enterContext(origin.client()).send(*read("deadlock"))
+        self.finds(cluster, "request_blocked")
+        self.assertEqual(3, len(cluster.alive()), "the finding waited for the watchdog")
+
     def test_a_search_that_has_crashed_in_one_shard_is_blocked_in_all(self):
         cluster = self.start(ShardedCluster(3, shards=3, split=[0], park=30_000))
         search = "FT.SEARCH", "index", "segfault"
@@ -257,11 +273,7 @@ class Poison(Case):
                               ("{a}3", lambda bad: [["MULTI"], *(["GET", key] for key in others), bad, ["EXEC"]]),
                               ("{b}4", lambda bad: [["MULTI"], *(["GET", key] for key in others), bad, ["EXEC"]])):
             prepare(cluster.nodes[0], key)
-            for shard in cluster.shards():
-                def is_connected(shard=shard):
-                    with cluster.route(shard, cluster.shard_leader(shard)) as client:
-                        return all(row[5] == 1 for row in client.call("KV.MEMBERS"))
-                wait_until("the replicas are connected", is_connected, 60)
+            self.wait_shards_connected(cluster)
             leaders = {cluster.shard_leader(shard) for shard, row in cluster.shards().items() if shard != 0}
             origin = next(node for node in cluster.nodes if node not in leaders)
             self.expect_one_victim(cluster, origin, *commands(read("segfault", key)))

@@ -10,7 +10,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/sha1.h"
 
-/* A signal handler computes the digest of a script, and must return long before the next sample. */
+/* Longer scripts are rejected, and a signal handler must not spend long on their digests. */
 #define SCRIPT_SIZE_MAX MIB
 
 const char *fingerprint_name(const struct command *command)

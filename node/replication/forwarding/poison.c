@@ -269,7 +269,7 @@ COLD void poison_tick(struct core *core)
             const struct peer *peer = victim_of(core, entry);
             entry->is_logged = true;
             logger_write(core, CONFIG_WARN, "request_blocked",
-                         "a '%s' request has crashed or hung %s: identical requests are blocked",
+                         "the command '%s' has crashed or hung %s: identical requests are blocked",
                          entry->fingerprint.name, peer != NULL ? peer->identity.name : "a node");
         }
     }
