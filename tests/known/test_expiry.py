@@ -148,16 +148,22 @@ class MistakenLocks(Outage):
 
 
 class UncountedDowntime(Outage):
-    def test_downtime_counts_on_a_full_disk(self):
+    def expire_on_a_full_disk(self):
         disk = self.disk()
         cluster = self.cluster(start=False, data_root=[disk.path], segment_size="1mb")
         client = self.start(cluster)
         client.call("SET", "token", 1, "PX", MINUTES_MS)
         client.call("KV.LOCK", "job", MINUTES_MS, "me")
         self.fill(disk, client)
-        client = self.restart(HOUR)
+        return self.restart(HOUR).call("EXISTS", "token"), cluster.nodes[0].log()
+
+    def test_downtime_counts_on_a_full_disk(self):
+        for _ in range(3):  # A restart sometimes finds enough space.
+            count, log = self.expire_on_a_full_disk()
+            if count != 0:
+                break
         with expected_failure("(?s)1 != 0.*too full to extend"):
-            self.assertEqual(client.call("EXISTS", "token"), 0, cluster.nodes[0].log())
+            self.assertEqual(count, 0, log)
 
     def test_downtime_counts_beside_an_unresolved_transaction(self):
         cluster = self.sharded(3, shards=1, start=False, election_timeout=1000, park=30000)
