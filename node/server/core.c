@@ -795,11 +795,12 @@ void core_check(const struct core *core)
         queued += txn_counted_size(session);
         count++;
     }
+    const struct probe_client_usage probes = probe_client_usage(core);
     CHECK(count == core->sessions->count);
-    CHECK(requests + probe_client_request_size(core) == core->sessions->request_size);
+    CHECK(requests + probes.request_size == core->sessions->request_size);
     CHECK(backlogs == core->sessions->backlog_size);
     CHECK(reserved == core->sessions->output_limits.reserved);
-    CHECK(unread == core->sessions->output_limits.size);
+    CHECK(unread + probes.output_size == core->sessions->output_limits.size);
     CHECK(queued == core->sessions->txn_size);
 
     count = 0;

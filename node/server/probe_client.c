@@ -86,14 +86,16 @@ void probe_client_close(struct core *core)
         end(core, &commands->probes[__builtin_ctzll(commands->running)]);
 }
 
-uint64_t probe_client_request_size(const struct core *core)
+struct probe_client_usage probe_client_usage(const struct core *core)
 {
     const struct health_commands *commands = health_command_state(core);
-    uint64_t size = 0;
+    struct probe_client_usage usage = {0};
     for (uint64_t left = commands->running; left != 0; left &= left - 1) {
         const uint64_t id = commands->probes[__builtin_ctzll(left)].session_id;
-        HASHTABLE_EACH(struct session, session, &core->sessions->table, id, link)
-            size += session->request_counted;
+        HASHTABLE_EACH(struct session, session, &core->sessions->table, id, link) {
+            usage.request_size += session->request_counted;
+            usage.output_size += session->unread.counted;
+        }
     }
-    return size;
+    return usage;
 }

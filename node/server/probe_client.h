@@ -11,10 +11,14 @@
 
 struct core;
 
+struct probe_client_usage {
+    uint64_t request_size, output_size;
+};
+
 /* Call after health_tick(). */
 void probe_client_tick(struct core *core);
 void probe_client_close(struct core *core);
-/* Returns the probes' share of sessions.request_size. */
-uint64_t probe_client_request_size(const struct core *core);
+/* Returns the probes' share of the totals in struct sessions. */
+struct probe_client_usage probe_client_usage(const struct core *core);
 
 #endif
