@@ -138,6 +138,11 @@ class Poison(Case):
         restart(victim)
         return victim
 
+    def crash_leader(self, leader, follower, *commands):
+        """A write that the follower still sent to the old leader would be UNCERTAIN."""
+        self.assertEqual("lost", outcome(leader, *commands))
+        self.assertIn("word", outcome(follower, read("w")))
+
     def wait_shards_connected(self, cluster):
         for shard in cluster.shards():
             def is_connected(shard=shard):
@@ -200,7 +205,7 @@ class Poison(Case):
         for bug, (first, retry) in ("segfault", forms), ("assertion", forms[::-1]):
             cluster.wait_connected()
             leader, follower = cluster.leader(), cluster.followers()[0]
-            self.assertEqual("lost", outcome(leader, (*first, 0, *read(bug))))
+            self.crash_leader(leader, follower, (*first, 0, *read(bug)))
             self.assertIs(leader, self.expect_one_victim(cluster, follower, (*retry, 0, *read(bug))))
             self.assertIn("word", outcome(follower, (*retry, 0, *read("w"))))
 
@@ -211,7 +216,7 @@ class Poison(Case):
                          [("KV.ONCE", "client", 2, "KV.TXN", "THEN", 1, 3, *read("segfault"))]):
             cluster.wait_connected()
             leader, follower = cluster.leader(), cluster.followers()[0]
-            self.assertEqual("lost", outcome(leader, *commands))
+            self.crash_leader(leader, follower, *commands)
             self.assertIs(leader, self.expect_one_victim(cluster, follower, *commands))
 
     def test_a_request_that_deadlocks_hangs_one_node(self):
@@ -266,7 +271,7 @@ class Poison(Case):
             self.assertIn("CRASHED", outcome(node, search))
 
     def test_requests_across_shards_crash_one_node(self):
-        cluster = self.start(ShardedCluster(3, shards=2, split=[0], park=30_000))
+        cluster = self.start(ShardedCluster(3, shards=2, split=[0], park=30_000, avoid_sick_nodes="no"))
         others = [f"key{i}" for i in range(8)]
         for key, commands in (("{a}1", lambda bad: [bad]),
                               ("{a}2", lambda bad: [*(["GET", key] for key in others), bad]),
@@ -274,7 +279,7 @@ class Poison(Case):
                               ("{b}4", lambda bad: [["MULTI"], *(["GET", key] for key in others), bad, ["EXEC"]])):
             prepare(cluster.nodes[0], key)
             self.wait_shards_connected(cluster)
-            leaders = {cluster.shard_leader(shard) for shard, row in cluster.shards().items() if shard != 0}
+            leaders = {cluster.shard_leader(shard) for shard in cluster.shards()}
             origin = next(node for node in cluster.nodes if node not in leaders)
             self.expect_one_victim(cluster, origin, *commands(read("segfault", key)))
 
