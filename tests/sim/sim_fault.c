@@ -8,6 +8,7 @@
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_copy.h"
 #include "tests/sim/sim_decay.h"
+#include "tests/sim/sim_member.h"
 
 #define FAULT_COUNT 29u
 #define DECAY_COUNT 6u /* the last ones of them */
@@ -315,6 +316,13 @@ static bool can_decay(const struct sim *sim)
     return sim->node_count >= 3 && (kinds & ((1u << DECAY_COUNT) - 1)) != 0;
 }
 
+/* A voter without its manifest resyncs from a leader, which one other voter cannot elect. */
+static bool costs_the_quorum(const struct sim *sim, const struct sim_node *node, const char *path)
+{
+    return sim->members.is_on && strstr(path, "MANIFEST") != NULL &&
+           !sim_member_has_spares(sim, node->id);
+}
+
 /* One bit of one file changes while the node is down. It must notice or be unharmed; a node that refuses to start
  * leaves the disk alone. Then the file is repaired, as from a backup, so that the cluster lives on. */
 static void rot_one(struct sim *sim)
@@ -336,7 +344,7 @@ static void rot_one(struct sim *sim)
     choose_file(sim, &node->disk, newest, &name);
     const char *path = (const char *)name.data;
     struct slice file = name.size > 0 ? sim_disk_file(&node->disk, path) : (struct slice){0};
-    if (file.size > 0 &&
+    if (file.size > 0 && !costs_the_quorum(sim, node, path) &&
         !(sim->options.shards && is_tail_ambiguous(sim_disk_plaintext(&node->disk, path, &room)))) {
         /* Near the end of the newest data lies what no durable mark proves yet, near the start the headers. */
         const uint64_t start = sim_disk_plaintext_offset(&node->disk, path);
