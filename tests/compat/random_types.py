@@ -391,6 +391,8 @@ class Family:
         if rng.random() >= 0.08 or line.startswith("!"):
             return words
         spoiled = spoil(rng, words)
+        if (b"AGGREGATE", b"COUNT") in zip(spoiled, spoiled[1:], strict=False) and b"COUNT" not in words:
+            return words  # Only Redis 8.8 has that option.
         return words if words[0] == b"HSETEX" and b"NX" in spoiled else spoiled  # That is an option of Valkey.
 
 
