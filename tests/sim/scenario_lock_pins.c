@@ -174,6 +174,12 @@ TEST(lock_pins, follow_a_lock_that_is_renamed_during_its_migration)
     }
 }
 
+static void set_coordinator_stall(struct sim *sim, uint64_t duration)
+{
+    for (uint32_t i = 0; i < 3; i++)
+        sim_core(sim, COORDINATOR, i)->disk.stalled_until = sim->now + duration;
+}
+
 TEST(lock_pins, follow_a_lock_whose_rename_is_unresolved_at_an_outage)
 {
     struct sim *sim = begin(93);
@@ -182,8 +188,12 @@ TEST(lock_pins, follow_a_lock_whose_rename_is_unresolved_at_an_outage)
     send_until(scenario_connect(sim, 0), "MULTI\r\nSET c 1\r\nRENAME {c}job {p}job\r\nEXEC",
                DECIDED);
     stop_all(sim);
-    for (uint32_t i = 0; i < 3; i++) sim_core(sim, COORDINATOR, i)->config.election_timeout_ms *= 3;
     start_all(sim);
+
+    /* The participant handles the outage before it can learn the decision. */
+    set_coordinator_stall(sim, 10 * SIM_SECOND);
+    RUN_UNTIL(sim, sim_shard_leader(sim, PARTICIPANT) != NULL)
+    set_coordinator_stall(sim, 300 * SIM_MS);
     EXPECT_TEXT(ask(sim, "MGET c p"), "*2\r\n" ONE(1) NIL);
     expect_paused(sim, "PTTL {p}job");
     scenario_end(sim);
