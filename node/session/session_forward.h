@@ -57,8 +57,8 @@ struct session_retained {
 
 /* What the node has learned about the client, which decides how its commands are forwarded. */
 struct session_client {
-    uint64_t
-        protocol_position; /* From here on, the client expects messages in their current form. */
+    /* From here on, the client expects messages in their current form. */
+    uint64_t protocol_position;
     bool is_worker;     /* It waits out a loss of quorum (node/replication/forwarding/workers.h). */
     bool may_be_worker; /* is_worker is set, or the connection has named its library. */
     bool is_tracking;   /* CLIENT TRACKING is on, here or at a proxy's origin. */

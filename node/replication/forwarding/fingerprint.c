@@ -10,9 +10,6 @@
 #include "storage/base/limits.h"
 #include "storage/base/sha1.h"
 
-/* Longer scripts are rejected, and a signal handler must not spend long on their digests. */
-#define SCRIPT_SIZE_MAX MIB
-
 const char *fingerprint_name(const struct command *command)
 {
     return traits_is_internal(command) ? command->public_name : command->name;
@@ -38,7 +35,8 @@ static bool has_digest(struct fingerprint_request request)
 {
     if (request.count < 2) return false;
     if (request.command->script == SCRIPT_BY_SHA) return request.args[1].size == SHA1_TEXT_SIZE;
-    return request.command->script == SCRIPT_BY_TEXT && request.args[1].size <= SCRIPT_SIZE_MAX;
+    return request.command->script == SCRIPT_BY_TEXT &&
+           request.args[1].size <= FINGERPRINT_SCRIPT_SIZE_MAX;
 }
 
 static uint64_t size_of(struct fingerprint_request request)

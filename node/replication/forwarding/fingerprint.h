@@ -9,6 +9,8 @@
 /* Where the client's command begins within one shard's part of a search, without and with locks. */
 #define FINGERPRINT_ROUND_AT 4u
 #define FINGERPRINT_SHARD_PART_AT 5u
+/* Longer scripts are rejected, and a signal handler must not spend long on their digests. */
+#define FINGERPRINT_SCRIPT_SIZE_MAX (1u << 20)
 
 struct command;
 struct core;

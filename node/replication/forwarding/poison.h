@@ -40,9 +40,8 @@ struct poison_entry {
     bool is_logged;
 
     /* The rest is for a suspect. */
-    bool
-        is_repeated; /* An earlier process has ended in the request. That entry may expire first. */
-    bool has_ended;  /* Its process has been replaced or removed. */
+    bool is_repeated; /* An earlier process has ended in it. That entry may expire first. */
+    bool has_ended;   /* Its process has been replaced or removed. */
     uint64_t missing_until_ms; /* Until then, its replica does not count toward the quorum. */
     /* The state of that replica when it announced the suspect. */
     bool was_leader;

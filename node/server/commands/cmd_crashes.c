@@ -1,5 +1,6 @@
 /* cmd_crashes.c - KV.CRASHES: this node's unclean exits, and the end of the blocks that crashes have caused. */
 #include "node/commands/data/cmd_search.h"
+#include "node/commands/script_cache/scripts.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
 #include "node/replication/forwarding/poison.h"
@@ -8,6 +9,8 @@
 
 STATIC_CHECK(FINGERPRINT_SHARD_PART_AT == SEARCH_SHARD_COMMAND_AT,
              "a fingerprint covers the client's search");
+STATIC_CHECK(FINGERPRINT_SCRIPT_SIZE_MAX == SCRIPTS_TEXT_SIZE_MAX,
+             "EVAL and EVALSHA of every valid script have one fingerprint");
 
 static void put_exits(struct eval *eval)
 {
