@@ -21,4 +21,8 @@ MUTANTS = [
      "link->is_waiting && size == 0;", "false;", ["scenarios abandon."]),
     ("shedding: a waiting write takes a parallel one with it", "node/sharding/router/router.c",
      "return !has_parallel_write;", "return has_parallel_write || true;", ["scenarios abandon.key_order_finishes"]),
+    ("shedding: push messages count as progress", "node/session/replies.c",
+     "session->released - session->replies.appended_size;", "session->released;", ["test_abandon push_messages"]),
+    ("shedding: the end of an overload revives a canceled command", "node/session/departure.c",
+     "departure->stalled_ms = DEPARTURE_PATIENCE_MS;", "return true;", ["scenarios abandon.canceled_command"]),
 ]

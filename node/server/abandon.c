@@ -160,7 +160,7 @@ void abandon_tick(struct core *core)
         if (session->client.handoff != NULL) {
             handoff_end(core, session); /* Core 0 decides. */
             core->more = true;
-        } else if (departure_is_abandoned(&session->departure, stalled_count) &&
+        } else if (departure_check_abandoned(&session->departure, stalled_count) &&
                    withdraw(core, session, session->departure.kind)) {
             shed(core, session);
         }

@@ -111,6 +111,7 @@ void core_client_commands(struct core *core, struct session *session, struct sli
     core->stats.bytes_in_total += size;
     if (is_internal(core, session)) core->stats.internal_in_size += size;
     session->active_ms = core->now_ms;
+    session->received_size += size;
     if (session->client.handoff != NULL) session->client.handoff->received_size += size;
     if (session->closing) return; /* Nothing after QUIT or a protocol error is read. */
     if (preparse.size > 0 || session->preparse.left > 0)

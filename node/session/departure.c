@@ -7,7 +7,7 @@
 /* Completed commands count besides bytes, because replies may be turned off. */
 static uint64_t progress_of(const struct session *session)
 {
-    return (session->active_ms << 32) + session_completed_count(session);
+    return session->received_size + replies_progress(session) + session_completed_count(session);
 }
 
 void departure_observe(struct session *session, struct departure_sample sample)
@@ -46,13 +46,15 @@ bool departure_is_stalled(const struct departure *departure)
     return departure_cancels(departure->kind) && departure->stalled_ms >= DEPARTURE_STALL_MS;
 }
 
-bool departure_is_abandoned(const struct departure *departure, uint32_t stalled_count)
+bool departure_check_abandoned(struct departure *departure, uint32_t stalled_count)
 {
     if (!departure_is_stalled(departure)) return false;
     if (departure->kind == DEPARTURE_TIMED_OUT) return true;
-    return departure->stalled_ms >= (stalled_count >= DEPARTURE_OVERLOAD_COUNT
-                                         ? DEPARTURE_OVERLOAD_PATIENCE_MS
-                                         : DEPARTURE_PATIENCE_MS);
+    /* A cancellation takes until a later tick. By then, shedding may have reduced the count. */
+    if (stalled_count >= DEPARTURE_OVERLOAD_COUNT &&
+        departure->stalled_ms >= DEPARTURE_OVERLOAD_PATIENCE_MS)
+        departure->stalled_ms = DEPARTURE_PATIENCE_MS;
+    return departure->stalled_ms >= DEPARTURE_PATIENCE_MS;
 }
 
 /* A command that waits for memory, a job or its turn stays in the ready list, which keeps its order. Returns how long

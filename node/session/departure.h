@@ -54,8 +54,9 @@ static inline bool departure_cancels(uint8_t kind)
     return kind == DEPARTURE_HALF_CLOSED || kind == DEPARTURE_TIMED_OUT;
 }
 bool departure_is_stalled(const struct departure *departure);
-/* @stalled_count: the node's connections for which departure_is_stalled() holds. */
-bool departure_is_abandoned(const struct departure *departure, uint32_t stalled_count);
+/* @stalled_count: the node's connections for which departure_is_stalled() holds. Once true, the result stays true
+ * until the connection makes progress. */
+bool departure_check_abandoned(struct departure *departure, uint32_t stalled_count);
 
 /* True if a command of @age_ms will probably time out, since one has after @limit_ms. A much older command has a more
  * patient client. */

@@ -50,6 +50,12 @@ bool replies_await_invalidations(const struct core *core)
     return false;
 }
 
+uint64_t replies_progress(const struct session *session)
+{
+    /* Queued messages are inserted, which moves no position. */
+    return session->released - session->replies.appended_size;
+}
+
 /* With a free entry at all times, session_add_wait() need not know of the held ones. */
 static void reserve_entry(struct session *session)
 {
@@ -156,6 +162,7 @@ bool replies_may_append(const struct session *session)
 void replies_add_appended(struct session *session)
 {
     if (session_entry_count(session) == 0) {
+        session->replies.appended_size += session_end(session) - session->released;
         session->released = session_end(session);
     } else if (session->replies.mode == REPLIES_HOLDING) {
         (void)add_entry(session); /* It has no holds. */

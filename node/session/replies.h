@@ -92,22 +92,23 @@ struct replies {
     uint32_t hold_counts[REPLY_HOLDS_END]; /* How many entries have each hold. */
     bool is_urgent_resp2;    /* The newest urgent message is a Pub/Sub message of RESP2. */
     bool is_redirect_target; /* CLIENT TRACKING has named this session in REDIRECT. */
-    bool
-        blocks_redirect; /* A streamed reply delays another client's invalidation, so the session will be closed. */
+    /* A streamed reply delays another client's invalidation, so the session will be closed. */
+    bool blocks_redirect;
     struct list holding; /* In sessions.holding, unless only a full socket is awaited. */
 
-    uint64_t
-        fence_number; /* New replies get REPLY_FENCE until this command is answered; 0: none. */
+    /* New replies get REPLY_FENCE until this command is answered; 0: none. */
+    uint64_t fence_number;
     uint64_t fence_shards; /* The shards that such replies wait for. */
 
     struct push_text **messages; /* A ring with the contents of the entries, like session.out. */
     uint32_t message_capacity, message_first, message_count;
     uint32_t unplaced_count; /* The newest messages get their entries when the open reply ends. */
     uint32_t urgent_count;
-    uint32_t
-        copied_count; /* The urgent ones among these oldest messages follow the last released reply. */
+    /* The urgent ones among these oldest messages follow the last released reply. */
+    uint32_t copied_count;
     uint64_t message_size;      /* Bytes of all queued messages. */
     uint64_t invalidation_size; /* Bytes of invalidations released since replies_sort(). */
+    uint64_t appended_size;     /* How far messages alone have advanced session.released. */
 };
 
 /* ---- entries ---- */
@@ -125,6 +126,8 @@ enum reply_condition replies_oldest_condition(const struct session *session, uin
                                               uint64_t confirmed_read);
 /* True if the reply to a write of any session waits for invalidations. */
 bool replies_await_invalidations(const struct core *core);
+/* Grows when a reply, or a part of one, is released. Push messages alone do not change it. */
+uint64_t replies_progress(const struct session *session);
 
 /* ---- holds ---- */
 

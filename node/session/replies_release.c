@@ -221,7 +221,7 @@ static void advance(struct core *core, struct session *session, uint64_t *large_
 {
     const uint64_t old_size = session->released - session->sent;
     const uint32_t old_count = session->replies.held_count;
-    /* Discarded output counts as progress, so messages would keep a departed client's commands from being shed. */
+    /* Without a socket, messages would wait forever, and so would the replies behind them. */
     if (session->departure.is_reset) replies_drop_messages(core, session);
     if (session->closing) clear_command_holds(session);
     const uint64_t message_size = admit_messages(core, session, large_left);

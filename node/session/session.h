@@ -99,6 +99,7 @@ struct session {
 
     /* Input. */
     struct buf in;
+    uint64_t received_size;   /* Since the connection opened. */
     uint64_t in_start;        /* Where the next request begins. */
     uint64_t trusted_size;    /* The bytes from there on that session_unread() has put in. */
     uint64_t request_counted; /* Its share of sessions.request_size. */

@@ -69,6 +69,25 @@ TEST(abandon, half_close_waits_but_not_forever)
     stage_close(&stage);
 }
 
+TEST(abandon, push_messages_do_not_hide_a_timeout)
+{
+    for (int node = 0; node < 2; node++) {
+        struct stage stage;
+        open_full(&stage, node);
+        (void)ask(&stage, 0, "HELLO 3");
+        assert_non_null(strstr(ask(&stage, 0, "SUBSCRIBE news"), "news"));
+        put(&stage, 0, "INCR a\n");
+        for (uint32_t ms = 0; ms < TIMEOUT_MS; ms += 50) {
+            EXPECT_TEXT(ask(&stage, 1, "PUBLISH news x"), ":1");
+            trio_run(&stage.trio, 50);
+        }
+        assert_non_null(strstr(got(&stage, 0), "message"));
+        send_and_leave(&stage, "", 0);
+        EXPECT_TEXT(got(&stage, 0), ABANDONED);
+        stage_close(&stage);
+    }
+}
+
 TEST(abandon, pause_of_the_node_is_not_a_timeout_of_the_client)
 {
     struct stage stage;

@@ -102,6 +102,25 @@ TEST(abandon, many_half_closed_clients_wait_less)
     scenario_end(sim);
 }
 
+/* The other clients are gone by the time that the last one's command returns from its shard. */
+TEST(abandon, canceled_command_is_not_sent_again_when_the_overload_ends)
+{
+    struct sim *sim = begin(14);
+    struct sim_session *holder = hold_keys(sim, 1500);
+    struct sim_session *clients[DEPARTURE_OVERLOAD_COUNT];
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) clients[i] = scenario_connect(sim, 0);
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) {
+        if (i == DEPARTURE_OVERLOAD_COUNT - 1) sim_run_for(sim, 50); /* One tick. */
+        sim_session_send(clients[i], BOTH);
+    }
+    sim_run_for(sim, 20);
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++) half_close(clients[i]);
+    for (uint32_t i = 0; i < DEPARTURE_OVERLOAD_COUNT; i++)
+        EXPECT_TEXT(receive(clients[i]), ABANDONED);
+    expect_only_holder_wrote(holder);
+    scenario_end(sim);
+}
+
 /* The release of the locks races with the cancellation. */
 TEST(abandon, reply_tells_the_outcome_whenever_the_wait_ends)
 {

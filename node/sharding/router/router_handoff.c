@@ -198,6 +198,7 @@ static void apply_report(struct router_client *client, const struct handoff_repo
     counters_add_commands(stats, report->request_count);
     stats->handoff_commands_total += report->request_count;
     session->command_count += report->command_count;
+    session->received_size += report->received_size;
     if (report->command_count > 0) {
         const struct command *command = command_at(0) + report->command; /* It may be internal. */
         session->last_command = traits_is_internal(command) ? command->public_name : command->name;
