@@ -64,7 +64,7 @@ MUTANTS = [
 
     ("health, routes: a slow thread is ignored", JUDGE, "judge_threads(evidence),", "", scenario("a_node_with_a_slow_shard")),
     ("health, routes: threads are not compared", JUDGE, " || own_us <= FACTOR * other_us", "", scenario("threads_that")),
-    ("health, routes: idle nodes are a stale reference", ROUTE, "is_slow_elsewhere(evidence)", "false", scenario("threads_that")),
+    ("health, routes: idle nodes are a stale reference", ROUTE, "is_slow_elsewhere(evidence)", "false", scenario("idle_threads")),
     ("health, routes: a busy thread is slow", ROUTE, "us > work_us ? us - work_us : 0", "us", scenario("threads_that")),
     ("health, routes: any reply is a success", ROUTE, "kind == SERVED ? 0 : MISSES_MAX", "0", scenario("a_node_without")),
     ("health, routes: only local replicas are probed", ROUTE, "if (to.node != 0)", "if (to.node == node->report.node)",

@@ -223,6 +223,18 @@ TEST(health, a_node_with_a_slow_shard_thread_is_avoided)
     }
 }
 
+TEST(health, idle_threads_are_sampled_as_often_as_a_slow_one_elsewhere)
+{
+    const uint32_t sick = begin(2);
+    const struct health_node *other = sim->nodes[(sick + 1) % NODES].core->health->node;
+    throttle(1u << sick, RECOVERY_MS);
+
+    const uint64_t count = other->routes[1].delays.count;
+    throttle(1u << sick, 2 * HEALTH_IDLE_PROBE_MS);
+    EXPECT_LT(count + 4, other->routes[1].delays.count);
+    heal_and_end();
+}
+
 TEST(health, threads_that_are_busy_or_all_slow_are_healthy)
 {
     const uint32_t busy = begin(2);
@@ -240,11 +252,11 @@ TEST(health, threads_that_are_busy_or_all_slow_are_healthy)
     scenario_end(sim);
 }
 
-TEST(health, a_node_without_a_replica_is_sick_only_if_its_own_route_fails)
+static void check_node_without_a_replica(bool has_old_node)
 {
     const uint32_t outsider = NODES;
     shard_count = 2;
-    sim = scenario_shard_begin(NODES + 1, 1, 1);
+    sim = scenario_shard_begin(NODES + 1 + has_old_node, 1, 1);
     scenario_shard_run(sim, "ADD REPLICAS n1,n2,n3");
     scenario_shard_run(sim, "MOVE 0 1");
     sim_run_for(sim, RECOVERY_MS);
@@ -267,10 +279,19 @@ TEST(health, a_node_without_a_replica_is_sick_only_if_its_own_route_fails)
         relay++;
     for (uint32_t i = 1; i < NODES; i++)
         sim->net.link_delay[1][relay][(relay + i) % NODES] = 20 * SIM_SECOND;
+
+    /* A node of release 0.5 turns the probe commands off. */
+    if (has_old_node) sim->nodes[NODES + 1].core->peers->self_level = WIRE_LEVEL_FINALIZE - 1;
     sim_run_for(sim, RECOVERY_MS);
     EXPECT_FALSE(is_ready(outsider));
     EXPECT_EQ(health_verdict(sim->nodes[outsider].core).cause, HEALTH_SHARD_UNREACHABLE);
     heal_and_end();
+}
+
+TEST(health, a_node_without_a_replica_is_sick_only_if_its_own_route_fails)
+{
+    check_node_without_a_replica(false);
+    check_node_without_a_replica(true);
 }
 
 /* ---- faults that only commands meet ----------------------------------------------------------- */
@@ -547,6 +568,15 @@ TEST(health, a_quorum_that_comes_and_goes_makes_no_node_sick)
     }
 }
 
+static uint64_t dead_id;
+
+/* The simulated network gives no reason for a failed connection attempt. */
+static void report_refused_connections(void)
+{
+    for (uint32_t i = 0; i < 2; i++)
+        core_peer_missed(sim->nodes[i].core, dead_id, "n3: connection refused");
+}
+
 /* Of five nodes, the first two are a quorum of shard 1, but not of shards 0 and 2. */
 static void lose_shard_0(const char *first_move, const char *second_move)
 {
@@ -556,13 +586,11 @@ static void lose_shard_0(const char *first_move, const char *second_move)
     if (first_move != NULL) scenario_shard_run(sim, first_move);
     if (second_move != NULL) scenario_shard_run(sim, second_move);
     sim_run_for(sim, 5000);
-    const uint64_t dead = sim->nodes[2].core->peers->self.node_id;
+    dead_id = sim->nodes[2].core->peers->self.node_id;
     sim_crash(sim, 2, false);
     sim_run_for(sim, 5000);
     for (uint32_t i = 3; i < 5; i++) sim_crash(sim, i, false);
-    /* The simulated network gives no reason for a failed connection attempt. */
-    for (uint32_t i = 0; i < 2; i++)
-        core_peer_missed(sim->nodes[i].core, dead, "n3: connection refused");
+    report_refused_connections();
 }
 
 static void restore_shard_0_and_end(void)
@@ -590,6 +618,7 @@ TEST(health, without_shard_0_nodes_stay_ready_unless_sick_or_restarted)
     sim_crash(sim, 1, false);
     EXPECT_TRUE(sim_start(sim, 1));
     sim_run_for(sim, RECOVERY_MS);
+    report_refused_connections();
     EXPECT_TRUE(is_ready(0));
     EXPECT_FALSE(is_ready(1));
 
