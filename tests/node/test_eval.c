@@ -389,6 +389,15 @@ TEST(write_set, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_ke
 {
     expect_no_lost_increment(false);
     expect_no_lost_increment(true);
+
+    begin();
+    begin_long(1, "for _ = 1, 50 do" SPIN "end return redis.call('incrby', 'n', 1000)");
+    post(2, "incr n");
+    /* The disk stands still, so the increment stays in flight. */
+    for (int i = 0; i < 500; i++) core_turn(fixture.core, fixture.now_ms, fixture.wall_ms);
+    EXPECT_TEXT(answer(2), ":1 ");
+    EXPECT_TEXT(answer(1), ":1001 ");
+    end();
 }
 
 TEST(write_set, it_begins_anew_when_a_key_goes_that_it_saw_but_its_own_do_not_expire)
