@@ -73,6 +73,16 @@ class Alone(unittest.TestCase):
         self.node.wait_serving()
         self.assertEqual(b"77", self.node.call("CONFIG", "GET", "max-connections")[1])
 
+    def test_users_from_a_pipe_apply(self):
+        pipe = os.path.join(self.directory, "pipe")
+        os.mkfifo(pipe)
+        with open(pipe, "r+b", buffering=0) as writer:
+            writer.write(b"user app on nopass ~* +@all\n")
+            self.node.start({"aclfile": pipe})
+            wait_until("the node has read the line", lambda: not select.select([writer], [], [], 0)[0])
+        self.node.wait_serving()
+        self.assertIn(b"app", self.node.call("ACL", "USERS"))
+
     def test_a_signal_ends_the_wait(self):
         for number in (signal.SIGTERM, signal.SIGINT):
             with self.subTest(number=number):

@@ -27,6 +27,8 @@ static struct {
     bool may_be_exempt;
     bool is_open;                        /* known to be open even before the log is read */
     uint64_t read_count, applied_number; /* See host_auth_file.number. */
+    /* Validated before the core starts, and then applied. A pipe cannot be read twice. */
+    struct host_auth_file first_file;
 } auth;
 
 /* The read for ACL LOAD. There is one at a time, so that a hung file costs one thread. */
@@ -132,23 +134,15 @@ static enum err apply_file(struct host_auth_file *file, struct users *users, cha
 }
 
 /* Only at startup, because it blocks. */
-static enum err read_users(struct users *users, char *message)
-{
-    struct host_auth_file file;
-    host_auth_prepare_file(&file);
-    host_auth_read_file(&file);
-    const enum err err = apply_file(&file, users, message);
-    close_file(&file);
-    return err;
-}
-
 static enum err validate_users(bool *is_open, char *message)
 {
     struct users users;
     struct catalog *catalog = mem_zero(sizeof *catalog);
     catalog_init(catalog);
     users_init(&users, &catalog->words);
-    const enum err err = read_users(&users, message);
+    host_auth_prepare_file(&auth.first_file);
+    host_auth_read_file(&auth.first_file);
+    const enum err err = apply_file(&auth.first_file, &users, message);
     *is_open = users_are_open(&users);
     users_close(&users);
     mem_free(catalog);
@@ -301,7 +295,8 @@ enum err host_auth_listen(uint32_t public_listeners, char *message)
 enum err host_auth_start(struct core *core, struct disk *disk, char *message)
 {
     auth.core = core;
-    enum err err = read_users(NULL, message);
+    enum err err = apply_file(&auth.first_file, NULL, message);
+    close_file(&auth.first_file);
     if (err == OK) err = check_exposure(core_is_open(core), message);
     const bool is_guarded = err == OK ? !auth.config->is_excepted : !auth.may_be_exempt;
     /* On a full disk, the next start writes the file. */
