@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_doctor.h"
@@ -129,10 +130,16 @@ static void collect_member(const struct ctl *ctl, const struct ctl_doctor_member
     }
 }
 
+static bool is_standard_output(const struct ctl_args *args)
+{
+    return strcmp(args->words[0].data, "-") == 0;
+}
+
 static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
                                   const struct ctl_doctor *doctor)
 {
-    const char *path = args->words[0].data;
+    const bool is_piped = is_standard_output(args);
+    const char *path = is_piped ? "the bundle" : args->words[0].data;
     enum ctl_exit exit = CTL_DONE;
     struct buf archive = {0};
     json_t *nodes = json_array();
@@ -150,7 +157,7 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
                        "kvctl_version", KV_VERSION, "kvctl_commit", version_commit, "nodes",
                        nodes));
 
-    const int code = tar_gz_write(&archive, path);
+    const int code = tar_gz_write(&archive, is_piped ? NULL : path);
     buf_close(&archive);
     if (code != 0)
         return ctl_complain(ctl, CTL_REFUSED, "file", "cannot write %s: %s; choose another file",
@@ -160,6 +167,7 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
                             "wrote %s, but it is incomplete: a full bundle needs every member and "
                             "an administrator's permissions",
                             path);
+    if (is_piped) return CTL_DONE;
 
     if (ctl->json) {
         ctl_json_begin();
@@ -174,6 +182,10 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
 
 enum ctl_exit ctl_debug_bundle(struct ctl *ctl, const struct ctl_args *args)
 {
+    if (is_standard_output(args) && (ctl->json || isatty(STDOUT_FILENO) == 1))
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "the bundle is binary: give a file name, or redirect the output and "
+                            "omit -o json");
     return with_members(ctl, args, write_bundle);
 }
 

@@ -120,8 +120,7 @@ static const struct ctl_command commands[] = {
      0, 0, BIT(CTL_YES) | BIT(CTL_DRY_RUN) | BIT(CTL_FORCE), ctl_upgrade_finalize, false},
     {"debug", "bundle", "FILE",
      "write the crash reports, findings, recent events, statistics and options of all nodes to a "
-     "new "
-     ".tar.gz file for a bug report, without data or secrets",
+     "new .tar.gz file for a bug report, without data or secrets; FILE - is standard output",
      1, 1, 0, ctl_debug_bundle, true},
     {"debug", "unblock", "[--yes]",
      "allow the requests that have crashed a node again; asks first, unless --yes", 0, 0,

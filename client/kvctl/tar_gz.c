@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <tar.h>
 #include <unistd.h>
@@ -54,12 +55,17 @@ int tar_gz_write(struct buf *archive, const char *path)
 {
     buf_append(archive, zeros, sizeof zeros);
     errno = 0;
-    gzFile file = gzopen(path, "wbxe");
+    gzFile file = path != NULL ? gzopen(path, "wbxe") : gzdopen(dup(STDOUT_FILENO), "wb");
     if (file == NULL) return errno != 0 ? errno : ENOMEM;
-    const bool is_written = gzfwrite(archive->data, 1, archive->size, file) == archive->size;
-    if (gzclose(file) == Z_OK && is_written) return 0;
 
+    /* The signal for `ulimit -f` would leave a partial file. */
+    void (*const handler)(int) = signal(SIGXFSZ, SIG_IGN);
+    const bool is_written = gzfwrite(archive->data, 1, archive->size, file) == archive->size;
+    const bool is_closed = gzclose(file) == Z_OK;
     const int code = errno != 0 ? errno : EIO;
-    (void)unlink(path); /* The first error is the one to report. */
+    (void)signal(SIGXFSZ, handler);
+    if (is_written && is_closed) return 0;
+
+    if (path != NULL) (void)unlink(path); /* The first error is the one to report. */
     return code;
 }

@@ -8,8 +8,8 @@
 
 /* Appends a regular file with the modification time @time_s to the uncompressed @archive. */
 void tar_gz_add(struct buf *archive, const char *name, struct slice contents, uint64_t time_s);
-/* Ends @archive, and writes it to @path, which must not exist. Returns 0, or an errno value after removing any
- * partial file. */
+/* Ends @archive, and writes it to @path, which must not exist; NULL: standard output. Returns 0, or an errno value
+ * after removing any partial file. */
 int tar_gz_write(struct buf *archive, const char *path);
 
 #endif

@@ -422,6 +422,27 @@ class Bundle(Case):
             for other in set(cluster.nodes) - {node}:
                 other.kill()
 
+    def test_it_goes_to_a_pipe_and_leaves_no_partial_file(self):
+        cluster = self.start(Cluster(1))
+        node = cluster.leader()
+        path = Path(cluster.directory, "bundle.tar.gz")
+
+        def shell(line):
+            kvctl = f"{harness.BIN}/kvctl --nodes {node.host}:{node.client_port} debug bundle"
+            return subprocess.run(["bash", "-o", "pipefail", "-c", line.format(kvctl=kvctl, path=path)],
+                                  capture_output=True, text=True, timeout=60, check=False)
+
+        result = shell("ulimit -f 1; {kvctl} {path}")
+        self.assertEqual(1, result.returncode)
+        self.assertIn("File too large", result.stderr)
+        self.assertFalse(path.exists())
+        self.assertEqual(1, shell("{kvctl} - >/dev/full").returncode)
+        self.assertEqual(2, shell("{kvctl} -o json -").returncode)
+
+        self.assertEqual(0, shell("{kvctl} - | cat >{path}").returncode)
+        self.assertTrue(gzip.decompress(path.read_bytes()))
+        self.assertTrue(self.unpack(path)[node.name]["info"])
+
     def test_a_denied_or_partial_job_fails_with_its_reason(self):
         cluster = self.start(Cluster(3))
         cluster.leader().call("ACL", "SETUSER", "app", "on", ">password", "+@all", "-kv.disk")
