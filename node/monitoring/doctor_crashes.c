@@ -16,7 +16,7 @@ static void check_last_crash(struct core *core)
     if (age_ms >= NOTE_MS) return;
 
     doctor_observe(core, DOCTOR_CRASHED, age_ms < WARNING_MS ? FINDING_WARNING : FINDING_NOTE, NULL,
-                   0, "Run `kvctl debug bundle FILE`, and attach the file to a bug report.",
+                   age_ms, "Run `kvctl debug bundle FILE`, and attach the file to a bug report.",
                    "The node has restarted after a crash: %.*s. Unclean exits in the last day: %u.",
                    (int)strcspn(crash->report, "\n"), crash->report,
                    exit_history_count(core->net->exits, core->wall_ms, NOTE_MS));

@@ -121,9 +121,10 @@ void doctor_check_waits(struct core *core)
 
     const struct wait_rule *rule = wait_rule_of(event.reason);
     (void)snprintf(advice, sizeof advice, "`CLIENT LIST` shows all waits. %s", rule->advice);
-    doctor_observe(core, DOCTOR_LONG_WAITS, FINDING_WARNING, NULL, event.age_ms, advice,
-                   "%" PRIu64
-                   " client%s waited more than %u s for a reply. The wait of %s: %s%s%s.",
-                   count, count == 1 ? " has" : "s have", LONG_WAIT_MS / 1000, longest->address,
-                   rule->name, event.blocker[0] != 0 ? ", blocked by " : "", event.blocker);
+    doctor_observe(
+        core, DOCTOR_LONG_WAITS, FINDING_WARNING, NULL, event.age_ms, advice,
+        "%" PRIu64
+        " client%s waited more than %u s for a reply. The wait reason of %s is `%s`%s%s.",
+        count, count == 1 ? " has" : "s have", LONG_WAIT_MS / 1000, longest->address, rule->name,
+        event.blocker[0] != 0 ? ", blocked by " : "", event.blocker);
 }

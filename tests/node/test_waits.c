@@ -38,7 +38,7 @@ TEST(waits, doctor_reports_a_long_wait_with_its_reason)
     EXPECT_TEXT(finding_of(&fixture), ""); /* The time in BLPOP does not count. */
     pass(&fixture, 4);
     assert_non_null(strstr(finding_of(&fixture), "2 clients have waited more than 5 s"));
-    assert_non_null(strstr(finding_of(&fixture), ": lock"));
+    assert_non_null(strstr(finding_of(&fixture), "is `lock`"));
 
     fixture_put(&fixture, 2, "SCRIPT KILL\r\n");
     pass(&fixture, 25);
