@@ -15,8 +15,11 @@ static void check_last_crash(struct core *core)
     const uint64_t age_ms = exit_history_age_ms(crash, core->wall_ms);
     if (age_ms >= NOTE_MS) return;
 
+    /* The node may have stayed down for long, so only the severity goes by the restart. */
+    const uint64_t crashed_ms = crash->time_ms < core->wall_ms ? core->wall_ms - crash->time_ms : 0;
     doctor_observe(core, DOCTOR_CRASHED, age_ms < WARNING_MS ? FINDING_WARNING : FINDING_NOTE, NULL,
-                   age_ms, "Run `kvctl debug bundle FILE`, and attach the file to a bug report.",
+                   crashed_ms,
+                   "Run `kvctl debug bundle FILE`, and attach the file to a bug report.",
                    "The node has restarted after a crash: %.*s. Unclean exits in the last day: %u.",
                    (int)strcspn(crash->report, "\n"), crash->report,
                    exit_history_count(core->net->exits, core->wall_ms, NOTE_MS));

@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import subprocess
+import time
 import unittest
 from pathlib import Path
 
@@ -45,6 +46,21 @@ class Case(unittest.TestCase):
 
 
 class Reports(Case):
+    def test_the_finding_has_the_time_of_the_crash(self):
+        cluster = self.start(Cluster(1))
+        (node,) = cluster.nodes
+        outcome(node, read("segfault"))
+        node.wait_exit()
+        exited_ms = time.time() * 1000
+        time.sleep(1)
+        restart(node)
+
+        self.finds(cluster, "crashed")
+        findings = json.loads(cluster.kvctl("-o", "json", "doctor").stdout)["findings"]
+        (since_ms,) = (finding["since_ms"] for finding in findings if finding["code"] == "crashed")
+        self.assertLess(since_ms, exited_ms + 500)
+        self.assertGreater(since_ms, exited_ms - 30000)
+
     def test_each_kind_of_crash_is_logged_and_reported_by_the_next_start(self):
         cluster = self.start(Cluster(1))
         (node,) = cluster.nodes
