@@ -160,8 +160,9 @@ static enum ctl_exit write_bundle(struct ctl *ctl, const struct ctl_args *args,
     const int code = tar_gz_write(&archive, is_piped ? NULL : path);
     buf_close(&archive);
     if (code != 0)
-        return ctl_complain(ctl, CTL_REFUSED, "file", "cannot write %s: %s; choose another file",
-                            path, strerror(code));
+        return ctl_complain(ctl, CTL_REFUSED, "file", "cannot write %s: %s; %s", path,
+                            strerror(code),
+                            is_piped ? "check where the output goes" : "choose another file");
     if (exit != CTL_DONE)
         return ctl_complain(ctl, exit, "incomplete",
                             "wrote %s, but it is incomplete: a full bundle needs every member and "
