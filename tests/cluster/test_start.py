@@ -83,6 +83,10 @@ class Alone(unittest.TestCase):
         self.node.wait_serving()
         self.assertIn(b"app", self.node.call("ACL", "USERS"))
 
+        self.node.process.send_signal(signal.SIGHUP)
+        wait_log(self.node, "options read again, but the users are unchanged")
+        self.assertIn(b"app", self.node.call("ACL", "USERS"))
+
     def test_a_signal_ends_the_wait(self):
         for number in (signal.SIGTERM, signal.SIGINT):
             with self.subTest(number=number):

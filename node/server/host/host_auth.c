@@ -193,7 +193,7 @@ void host_auth_tick(void)
     load.is_unclaimed = load.is_held && load.work.has_run;
 }
 
-void host_auth_reload(const struct config *fresh, struct host_auth_file *file)
+bool host_auth_reload(const struct config *fresh, struct host_auth_file *file)
 {
     char message[ERR_MESSAGE_SIZE];
     struct config *config = auth.config;
@@ -208,6 +208,7 @@ void host_auth_reload(const struct config *fresh, struct host_auth_file *file)
     if (err != OK) host_log_printf(3, "users_refused", "%s; the users are unchanged", message);
     audit_log_command(auth.core, NULL, "config", &cause, 1,
                       slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
+    return err == OK;
 }
 
 /* ---- callbacks for the core ------------------------------------------------------------------------------- */

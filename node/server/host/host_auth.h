@@ -37,7 +37,7 @@ struct host_auth_file {
 void host_auth_prepare_file(struct host_auth_file *file);
 void host_auth_read_file(struct host_auth_file *file);
 /* Handles SIGHUP: reloads the users defined by options. Takes the text of @file. @fresh is NULL if the options are
- * unchanged. */
-void host_auth_reload(const struct config *fresh, struct host_auth_file *file);
+ * unchanged. Returns false after logging why the users are unchanged. */
+bool host_auth_reload(const struct config *fresh, struct host_auth_file *file);
 
 #endif

@@ -31,12 +31,14 @@ static void read_files(void *context)
 }
 
 /* Says which options have changed and are not in force. The members are in the data directory. */
-static void say_reloaded(const struct config *given, const struct config *fresh)
+static void say_reloaded(const struct config *given, const struct config *fresh, bool has_users)
 {
     struct buf names = {0};
     config_waiting(given, fresh, &names);
     if (names.size == 0) {
-        host_log_line(1, "options_read", "options read again: all are in effect");
+        host_log_line(1, "options_read",
+                      has_users ? "options read again: all are in effect"
+                                : "options read again, but the users are unchanged");
     } else {
         host_log_printf(1, "options_read",
                         "options read again; these changes require a restart: %.*s",
@@ -50,11 +52,11 @@ static void read_done(void *context)
     struct host_reload *reload = context;
     struct config *fresh = reload->fresh;
     if (fresh != NULL) core_reload(reload->first->core, fresh);
-    host_auth_reload(fresh, &reload->users);
+    const bool has_users = host_auth_reload(fresh, &reload->users);
     if (fresh != NULL) {
         memcpy(reload->given->requirepass, fresh->requirepass, sizeof fresh->requirepass);
         memcpy(reload->given->acl_file, fresh->acl_file, sizeof fresh->acl_file);
-        say_reloaded(reload->given, fresh);
+        say_reloaded(reload->given, fresh, has_users);
     }
     mem_free(fresh);
     reload->fresh = NULL;
