@@ -76,6 +76,8 @@ MUTANTS = [
     ("health, commands: overload counts", JUDGE, "blamed |= evidence->led_idle & bit", "blamed |= bit", UNIT),
     ("health, commands: a pause delays them", "node/server/commands/cmd_pause.c", "probe_owns(session)", "false",
      scenario("probe_commands")),
+    ("health, commands: they need a password", "node/acl/login.c", "login->way != LOGIN_NOPASS ||\n",
+     "login->way == LOGIN_AUTHENTICATED ||\n", scenario("probe_commands_need")),
     ("health, partition: a minority wins a tie", READINESS, "outage_may_be_minority(core)", "false", scenario("a_minority")),
     ("health, busy loops: delays outlast a restart", "node/monitoring/health_echo.c",
      "state->incarnation != peer->identity.incarnation", "false", scenario("a_busy_loop")),

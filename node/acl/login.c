@@ -172,7 +172,7 @@ bool login_resolve(struct core *core, struct session *session)
                          (!login->is_chosen || user->is_configured == login->is_configured);
     if (is_same) verify_claim(login, user);
     const bool is_authenticated = is_same && user->is_on &&
-                                  (login->way == LOGIN_AUTHENTICATED ||
+                                  (login->way != LOGIN_NOPASS ||
                                    login_is_open(core, session, user));
     session->user = is_authenticated ? user : NULL;
     login->rules_hash = is_authenticated ? hash_of(login, user) : 0;

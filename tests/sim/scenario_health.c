@@ -407,6 +407,19 @@ TEST(health, probe_commands_are_not_counted_and_pass_a_pause)
     }
 }
 
+TEST(health, probe_commands_need_no_password_on_a_public_listener)
+{
+    for (uint32_t shards = 1; shards <= 2; shards++) {
+        (void)begin(shards);
+        for (uint32_t i = 0; i < NODES; i++) sim->nodes[i].config.public_listeners = UINT8_MAX;
+        EXPECT_EQ(strncmp(sim_ask(sim, 0, 1000, "GET k"), "-NOAUTH", 7), 0);
+        EXPECT_TRUE(expect_probes_to_pass() > 0);
+        expect_no_reaction();
+        for (uint32_t i = 0; i < NODES; i++) sim->nodes[i].config.public_listeners = 0;
+        scenario_end(sim);
+    }
+}
+
 TEST(health, probe_commands_pass_a_full_disk)
 {
     static char line[6000] = "SET big ";
