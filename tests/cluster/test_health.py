@@ -15,6 +15,7 @@ import unittest
 import faultio
 import harness
 import network
+from certs import Certs
 from harness import Cluster, wait_until
 from sharding import ShardedCluster
 
@@ -216,6 +217,21 @@ class Commands(unittest.TestCase):
         while "last" not in (line := str(monitor.read())):
             self.assertNotIn("probe", line)
         admin.call("SCRIPT", "KILL")
+
+    def test_probes_pass_on_public_listeners_that_require_credentials(self):
+        cluster = self.enterContext(Cluster(3, start=False, network=self.enterContext(network.Network()),
+                                            tls_auth_clients="yes", **OPTIONS))
+        certs = Certs(*(f"{node.name}={node.host}" for node in cluster.nodes))
+        for node in cluster.nodes:
+            node.environment = {}
+            node.options.pop("insecure", None)
+            certs.secure(node)
+        leader = cluster.start().leader()
+
+        time.sleep(16)
+        for node in cluster.nodes:
+            self.assertEqual([metric(node, name) for name in ("insecure", "health_level", "health_transfers_total")], [0] * 3)
+        self.assertIs(cluster.leader(), leader)
 
 
 class Quorum(unittest.TestCase):
