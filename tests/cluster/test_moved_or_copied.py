@@ -187,7 +187,7 @@ class Drills(Case):
         last.kill()  # It would tell the copies to stop voting.
         for copy in copies:
             copy.start({"cluster": listing([*copies, last])})
-        extra = self.joiner("extra", copies[0]).start()
+        extra = self.joiner("extra", copies[0].wait_serving()).start()
         self.change(copies[0], "add", extra.name, f"{extra.host}:{extra.peer_port}", "--learner", "--wait")
 
         for node in leader, second:
