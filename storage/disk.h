@@ -49,11 +49,18 @@ enum disk_op_kind {
                    * A file that is not longer stays as it is. */
 };
 
+/* On whose behalf a read of DISK_LANE_READ runs. The I/O scheduler serves flows round-robin. */
+struct disk_flow {
+    const void *id;     /* Only compared. The reads of one session share it. */
+    bool is_background; /* No client waits for the read, so it is paced like DISK_LANE_BULK. */
+};
+
 /* One operation. The submitter embeds it; it keeps it, @data, @name and @into alive, and @file open,
  * until done. */
 struct disk_op {
     enum disk_op_kind kind;
     enum disk_lane lane;
+    struct disk_flow flow;
     disk_file file;
     bool sync;
     /* For a DISK_READ of @name with a @size of 0: reads the file's first block from the medium, and discards it. */

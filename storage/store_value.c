@@ -111,7 +111,7 @@ static void store_read_done(struct disk_op *op)
     list_remove(&read->link);
 }
 
-void store_read_begin(struct store *store, const struct keydir_entry *entry,
+void store_read_begin(struct store *store, const struct keydir_entry *entry, struct disk_flow flow,
                       struct store_read *read)
 {
     const struct keydir_info info = keydir_info(entry);
@@ -123,6 +123,7 @@ void store_read_begin(struct store *store, const struct keydir_entry *entry,
     list_init(&read->link);
     read->op = (struct disk_op){.kind = DISK_READ,
                                 .lane = DISK_LANE_READ,
+                                .flow = flow,
                                 .file = -1,
                                 .offset = info.place.offset,
                                 .size = size,

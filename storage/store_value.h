@@ -39,7 +39,7 @@ struct store_read {
     struct buf bytes;   /* The whole effect. */
 };
 /* Begins to read the value of @entry, which is not inline. The read may be done at once. */
-void store_read_begin(struct store *store, const struct keydir_entry *entry,
+void store_read_begin(struct store *store, const struct keydir_entry *entry, struct disk_flow flow,
                       struct store_read *read);
 /* The stored bytes that were read and verified; borrowed from @read. It is done. ERR_CORRUPT, ERR_IO. */
 enum err store_read_value(struct store_read *read, struct slice *stored);

@@ -75,7 +75,7 @@ TEST(store_value, cached_values_are_there_at_once_and_others_are_read)
 
         model.disk.cold_percent = 100;
         EXPECT_EQ(store_value_now(model.store, entry, &stored), ERR_AGAIN);
-        store_read_begin(model.store, entry, &read);
+        store_read_begin(model.store, entry, (struct disk_flow){0}, &read);
         EXPECT_FALSE(read.is_done);
         sim_disk_settle(&model.disk);
         EXPECT_TRUE(read.is_done);
@@ -125,7 +125,7 @@ TEST(store_value, a_large_value_is_never_copied_in_a_turn)
     struct store_read read = {0};
     const struct keydir_entry *entry = begin(STORE_READ_NOW_MAX, false, &value);
     EXPECT_EQ(store_value_now(model.store, entry, &stored), ERR_AGAIN);
-    store_read_begin(model.store, entry, &read);
+    store_read_begin(model.store, entry, (struct disk_flow){0}, &read);
     sim_disk_settle(&model.disk);
     EXPECT_EQ(store_read_value(&read, &stored), OK);
     expect_stored(stored, false, value, STORE_READ_NOW_MAX);
@@ -146,7 +146,7 @@ TEST(store_value, damage_is_found_in_the_background_too)
          bit += 5) {
         struct store_read read = {0};
         sim_disk_flip(&model.disk, file, 8 * info.place.offset + bit);
-        store_read_begin(model.store, entry, &read);
+        store_read_begin(model.store, entry, (struct disk_flow){0}, &read);
         sim_disk_settle(&model.disk);
         EXPECT_EQ(store_read_value(&read, &stored), ERR_CORRUPT);
         EXPECT_EQ(store_read_value(&read, &stored), ERR_CORRUPT);
@@ -155,7 +155,7 @@ TEST(store_value, damage_is_found_in_the_background_too)
     }
     struct store_read read = {0};
     memcpy(model.disk.read_error, file, strlen(file) + 1);
-    store_read_begin(model.store, entry, &read);
+    store_read_begin(model.store, entry, (struct disk_flow){0}, &read);
     sim_disk_settle(&model.disk);
     EXPECT_EQ(store_read_value(&read, &stored), ERR_IO);
     store_read_close(&read);
@@ -169,7 +169,8 @@ TEST(store_value, closing_waits_for_what_is_being_read)
     struct slice stored;
     struct store_read reads[3] = {0};
     const struct keydir_entry *entry = begin(3000, false, &value);
-    for (uint32_t i = 0; i < 3; i++) store_read_begin(model.store, entry, &reads[i]);
+    for (uint32_t i = 0; i < 3; i++)
+        store_read_begin(model.store, entry, (struct disk_flow){0}, &reads[i]);
     store_close(model.store);
     for (uint32_t i = 0; i < 3; i++) {
         EXPECT_TRUE(reads[i].is_done);

@@ -213,7 +213,7 @@ static struct fetched *begin(struct fetch *fetch, struct store *store,
     fetches->size += size;
     fetches->count++;
     if (list_empty(&fetch->all)) list_append(&fetches->active, &fetch->all);
-    store_read_begin(store, entry, &value->read);
+    store_read_begin(store, entry, (struct disk_flow){.id = fetch}, &value->read);
     fetches->more |= value->read.is_done;
     return value;
 }

@@ -210,7 +210,7 @@ static bool answer(struct shard *shard)
     }
     const enum err err = store_value_now(shard->store, entry, &stored);
     if (err == ERR_AGAIN) {
-        store_read_begin(shard->store, entry, &repair->read);
+        store_read_begin(shard->store, entry, (struct disk_flow){.id = repair}, &repair->read);
         repair->is_reading = true;
         return false;
     }

@@ -56,7 +56,7 @@ void migration_chunk_add_entry(struct migration_chunk *chunk, struct shard *shar
     } else if (err == ERR_AGAIN) {
         struct migration_read *read = &chunk->reads[chunk->read_count++];
         read->effect = effect;
-        store_read_begin(shard->store, entry, &read->read);
+        store_read_begin(shard->store, entry, (struct disk_flow){.id = shard}, &read->read);
         chunk->count++;
         chunk->size += keydir_size_on_disk(&info);
     } else {
