@@ -81,7 +81,7 @@ void fragment_item_cancel(struct fragment_lane *lane, uint64_t start)
 
 bool fragment_next(const struct fragment_lane *lane, struct fragment_piece *piece)
 {
-    if (lane->count == 0) return false;
+    if (lane->count == 0 || lane->is_paused) return false;
     const struct item item = item_at(lane, lane->start);
     const uint8_t *frame = lane->queue.data + lane->start + sizeof item;
     *piece = (struct fragment_piece){.is_whole = item.is_whole,
@@ -134,6 +134,7 @@ static void reset(struct fragment_lane *lane)
     lane->sent = 0;
     lane->waiting = 0;
     lane->count = 0;
+    lane->is_paused = false;
     buf_trim(&lane->queue, LANE_KEEP_SIZE);
 }
 

@@ -44,6 +44,7 @@ struct fragment_lane {
     uint64_t waiting; /* bytes of all items that have not left, those not here yet included */
     uint32_t count;   /* items */
     uint32_t number;  /* of the last body that was begun */
+    bool is_paused;   /* The owner is reading the next piece from disk. */
 };
 
 /* The next bytes to send. */
@@ -70,7 +71,7 @@ uint64_t fragment_item_begin(struct fragment_lane *lane, uint64_t token);
  * behind those that are here. */
 void fragment_item_end(struct fragment_lane *lane, uint64_t start, bool is_whole, uint64_t rest);
 void fragment_item_cancel(struct fragment_lane *lane, uint64_t start);
-/* False: there is nothing. */
+/* False: there is nothing, or the lane is paused. */
 bool fragment_next(const struct fragment_lane *lane, struct fragment_piece *piece);
 /* Appends the body of a FRAGMENT to @out; with @data in place of piece->data when that was asked for. */
 void fragment_write(struct fragment_lane *lane, const struct fragment_piece *piece,

@@ -51,6 +51,7 @@ enum err replica_create(const struct replica_config *config, struct store *store
 void replica_destroy(struct replica *replica)
 {
     snapshot_send_close(&replica->snapshot_out, replica->store);
+    for (uint32_t i = 0; i < PEERS_MAX; i++) replica_backlog_close(&replica->backlogs[i]);
     if (replica->raft.address != NULL) raft_close(&replica->raft, NULL);
     buf_close(&replica->scratch);
     buf_close(&replica->manifest);
@@ -153,7 +154,7 @@ static bool has_sound_voter(const struct replica *replica,
 }
 
 /* While nothing is written, one that is down has as much of the log as any other. */
-static bool is_in_reach(const struct replica *replica, const struct peer *peer)
+bool replica_is_in_reach(const struct replica *replica, const struct peer *peer)
 {
     return peer != NULL && peer->is_connected &&
            peer->heard_ms + 3 * replica->config.heartbeat_ms >= replica->now_ms;
@@ -162,7 +163,7 @@ static bool is_in_reach(const struct replica *replica, const struct peer *peer)
 /* Ranks the targets of a transfer. The length of the log decides among equals. */
 static uint32_t rank_of(const struct replica *replica, const struct peer *peer)
 {
-    if (!is_in_reach(replica, peer)) return 0;
+    if (!replica_is_in_reach(replica, peer)) return 0;
     return peer->search == PEER_SEARCH_REBUILDING || peer->search == PEER_SEARCH_UNUSABLE ? 1 : 2;
 }
 
@@ -278,7 +279,7 @@ static bool is_index_full(const struct replica *replica)
 
 static bool has_to_apply(const struct replica *replica)
 {
-    return has_unapplied(replica) && !is_index_full(replica);
+    return has_unapplied(replica) && !is_index_full(replica) && !store_apply_waits(replica->store);
 }
 
 bool replica_is_paused(const struct replica *replica)
@@ -447,6 +448,7 @@ FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
     }
     const bool has_reads = replica->gate.is_in_flight || readgate_wants(&replica->gate);
     if (replica->ended == OK && has_reads) admit_reads(replica);
+    if (replica->has_backlogs) replica_backlog_turn(replica);
     snapshot_send(&replica->snapshot_out, store, replica->peers, replica->now_ms);
     if (replica->ended == OK && replica->is_installing) advance_install(replica);
     if (replica->ended == OK) store_flush(store);
@@ -473,6 +475,7 @@ uint64_t replica_deadline(const struct replica *replica)
     if (replica->ended != OK) return replica->now_ms;
     if (readgate_wants(&replica->gate) && may_probe(replica)) return replica->now_ms;
     if (has_to_apply(replica)) return replica->now_ms;
+    if (replica->has_backlogs && replica_backlog_is_due(replica)) return replica->now_ms;
     uint64_t deadline = earlier(replica->timer_ms, store_deadline(replica->store));
     deadline = earlier(deadline, snapshot_deadline(&replica->snapshot_in));
     deadline = earlier(deadline, snapshot_send_deadline(&replica->snapshot_out));
@@ -644,6 +647,7 @@ void replica_forget(struct replica *replica, const struct peer *peer)
     const uint32_t place = (uint32_t)(peer - replica->peers->list);
     replica_retain_drop(replica, place);
     snapshot_forget(&replica->snapshot_out, replica->store, place);
+    replica_backlog_close(&replica->backlogs[place]);
     replica->sent[place] = (struct replica_sent){0};
     replica->bigs[place] = (struct replica_big){0};
     replica->told[place] = (struct replica_clock_sent){0};

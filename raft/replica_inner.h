@@ -6,6 +6,7 @@
  *   replica_start.c    self test, first entry, from the disk into the library
  *   replica_step.c     one raft_step() and everything its update asks for, in fixed order
  *   replica_send.c     messages out        replica_receive.c  messages in
+ *   replica_backlog.c  entries that cannot be sent at once
  *   replica_retain.c     what is kept for peers that receive a base */
 #ifndef KV_REPLICA_INNER_H
 #define KV_REPLICA_INNER_H
@@ -19,12 +20,12 @@
 #include "raft/replica.h"
 #include "raft/snapshot.h"
 #include "storage/base/hash.h"
+#include "storage/store_stream.h"
 
 /* Entries whose sizes the leader remembers: all that it proposed and that are not committed. */
 #define REPLICA_RING_COUNT (2u * UNCOMMITTED_ENTRIES_MAX)
 #define REPLICA_UNCOMMITTED_SIZE_MAX (64u * MIB)
-/* Appends with entries to a peer with more than this in its queue are dropped: the library
- * repeats. */
+/* Appends with entries to a peer with more than this in its queue wait in its backlog. */
 #define REPLICA_APPEND_QUEUE_SIZE_MAX (8u * MIB)
 /* A group of one large entry may take longer on a slow disk that works: a millisecond more for each of these. */
 #define REPLICA_STALL_SIZE_PER_MS (32u * KIB)
@@ -68,6 +69,21 @@ struct replica_big {
     bool is_hashed; /* the one under way comes from the disk: it is verified as it leaves */
     struct hash_stream hash;
     uint64_t checksum; /* as the record's header says */
+};
+
+/* The entries that libraft has sent to a follower, but that have not left yet. See replica_backlog.c. */
+struct replica_backlog {
+    bool is_active;
+    uint8_t version; /* Of libraft's message. */
+    uint32_t link;   /* The connection that carries the entries. */
+    uint64_t term;
+    uint64_t acked_index;
+    uint64_t sent_index;
+    uint64_t delayed_index; /* The last entry that had to wait. */
+    uint64_t last_index;
+    uint64_t unacked_size;      /* Of the entries after acked_index, up to sent_index. */
+    uint64_t used_ms;           /* When the stream was last needed. */
+    struct store_stream stream; /* Reads all entries for this follower, even without a backlog. */
 };
 
 /* The last log clock message that was sent to a peer. */
@@ -120,6 +136,7 @@ struct replica {
     uint64_t told_to;    /* what we hold was told to this peer, in this term */
     uint64_t told_term;
     uint64_t told_held;
+    bool has_backlogs; /* A backlog may be active, or its stream open. */
     bool barrier_wanted;
     bool needs_entry; /* The barrier is for a new base, which an idle leader would not get. */
     bool has_stepped; /* since what peers acknowledged was noted */
@@ -143,6 +160,7 @@ struct replica {
     struct replica_retained retained[PEERS_MAX]; /* likewise */
     struct replica_big bigs[PEERS_MAX];          /* likewise */
     struct replica_clock_sent told[PEERS_MAX];   /* likewise */
+    struct replica_backlog backlogs[PEERS_MAX];  /* likewise */
     /* Last time that a piece of a leader's message was taken for a sign of life */
     uint64_t part_ms;
     uint64_t transfer_to; /* 0: none */
@@ -164,6 +182,8 @@ struct replica {
 
 /* replica.c: as replica_leader(), however long that leader has been silent. */
 uint64_t replica_last_leader(const struct replica *replica);
+/* Whether @peer, which may be NULL, is connected and was heard recently. */
+bool replica_is_in_reach(const struct replica *replica, const struct peer *peer);
 
 /* replica_start.c */
 enum err replica_start(struct replica *replica, char *message);
@@ -201,6 +221,25 @@ void replica_send_probes(struct replica *replica);
 uint64_t replica_held(const struct replica *replica);
 /* Answers an install that is not taken (now): @rejected 0 only keeps the contact. */
 void replica_send_refusal(struct replica *replica, uint64_t to, uint64_t rejected);
+
+/* Whether the connection to @peer has room for the entry @index. */
+bool replica_may_send_entry(const struct replica *replica, struct peer *peer, uint64_t index);
+/* Sends one frame with entries after @message->prev_index and up to @last, and advances that index past them.
+ * ERR_AGAIN: the next entry is being read. */
+enum err replica_send_entries(struct replica *replica, struct peer *peer, struct message *message,
+                              uint64_t last);
+void replica_send_heartbeat(struct replica *replica, struct peer *peer,
+                            const struct message *message);
+
+/* replica_backlog.c */
+/* Queues the entries after @message->prev_index and up to @last. */
+void replica_backlog_begin(struct replica *replica, struct peer *peer,
+                           const struct message *message, uint64_t last);
+/* Adds an append that ends with @last to an active backlog. False: the backlog has ended, so the caller sends it. */
+bool replica_backlog_extend(struct replica *replica, struct peer *peer, uint64_t last);
+void replica_backlog_turn(struct replica *replica);
+bool replica_backlog_is_due(const struct replica *replica);
+void replica_backlog_close(struct replica_backlog *backlog);
 
 /* replica_retain.c */
 /* May @peer be offered a base now? One that takes none is not asked all the time. */

@@ -182,10 +182,12 @@ static enum err step_append_result(struct replica *replica, uint64_t from, const
 }
 
 /* What was on its way did not fit there: it may be sent again. */
-static void forget_big(struct replica *replica, uint64_t from)
+static void forget_sent(struct replica *replica, uint64_t from)
 {
     const struct peer *peer = peers_find(replica->peers, from);
-    if (peer != NULL) replica->bigs[peer - replica->peers->list].term = 0;
+    if (peer == NULL) return;
+    replica->bigs[peer - replica->peers->list].term = 0;
+    replica->backlogs[peer - replica->peers->list].is_active = false;
 }
 
 /* libraft assumes that a snapshot is in transit to this peer, but the peer is idle, or has an older snapshot and can
@@ -212,7 +214,7 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
     raft_index match = 0;
     const struct guard_view view = replica_view(replica);
     const bool is_ours = view.is_leader && message->term == view.term;
-    if (is_ours && message->rejected > 0) forget_big(replica, from);
+    if (is_ours && message->rejected > 0) forget_sent(replica, from);
     if (!is_ours || message->rejected == 0 || raft_match_index(&replica->raft, from, &match) != 0) {
         return step_append_result(replica, from, address, message);
     }

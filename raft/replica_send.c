@@ -1,5 +1,6 @@
 /* Messages of the library, and our own, to the queues of the peers. */
 #include "raft/replica_inner.h"
+#include "storage/store_past.h"
 #include "storage/store_snapshot.h"
 
 #define CLOCK_SIZE 16u
@@ -81,35 +82,44 @@ static void remember(struct replica *replica, const struct peer *peer,
                                                                    .ms = replica->now_ms};
 }
 
-/* One frame with as many entries from @first on as fit. Returns how many, 0 when nothing was
- * sent. */
-static uint32_t send_some(struct replica *replica, struct peer *peer, struct message *message,
+static struct store_stream *stream_of(struct replica *replica, const struct peer *peer)
+{
+    return &replica->backlogs[place_of(replica, peer)].stream;
+}
+
+/* Corruption in a sealed file is repaired, and another leader may not have it. Elsewhere it stops the replica. */
+static COLD void note_unreadable(struct replica *replica, uint64_t index, enum err err)
+{
+    if ((err == ERR_CORRUPT || err == ERR_IO) && index > store_base(replica->store).index)
+        replica->ended = err;
+}
+
+/* replica_send_entries() for entries that fit into a frame. */
+static enum err send_some(struct replica *replica, struct peer *peer, struct message *message,
                           uint64_t last)
 {
     uint64_t start = 0;
     uint32_t count = 0;
-    const uint64_t first = message->prev_index + 1;
     struct buf *out = peer_frame_begin(replica->peers, peer, WIRE_APPEND, &start);
-    if (out == NULL) return 0;
+    if (out == NULL) return ERR_FULL;
     const uint64_t body = out->size;
     message_encode(message, out);
-    const enum err err = store_read(replica->store, first, last, APPEND_SIZE_MAX, out, &count);
-    if (err != OK || count == 0) {
+    const enum err err = store_stream_read(replica->store, stream_of(replica, peer),
+                                           message->prev_index + 1, last, APPEND_SIZE_MAX, out,
+                                           &count);
+    if (count == 0) {
         peer_frame_cancel(peer, start);
-        /* Retention went ahead of the library: the base will be sent instead. All else is
-         * damage: of a sealed file, which the store has noted and another leader may not have; or of what this
-         * start wrote itself. */
-        const bool is_sealed = first + count <= store_base(replica->store).index;
-        if ((err == ERR_CORRUPT || err == ERR_IO) && !is_sealed) replica->ended = err;
-        return 0;
+        return err;
     }
     message_set_count(out, body, count);
     (void)peer_frame_end(peer, start); /* Small, or in a lane that takes more than one. */
-    remember(replica, peer, message, first + count - 1);
-    return count;
+    message->prev_index += count;
+    remember(replica, peer, message, message->prev_index);
+    return err;
 }
 
-static void send_empty(struct replica *replica, struct peer *peer, const struct message *message)
+void replica_send_heartbeat(struct replica *replica, struct peer *peer,
+                            const struct message *message)
 {
     if (is_redundant(replica, peer, message)) return;
     send_message(replica, peer, message);
@@ -134,7 +144,7 @@ void replica_tell_committed(struct replica *replica, uint64_t id)
         .commit = replica->committed,
     };
     if (sent->term != message.term || !in_order || message.prev_term == 0) return;
-    send_empty(replica, peer, &message);
+    replica_send_heartbeat(replica, peer, &message);
 }
 
 /* ---- big entries ---------------------------------------------------------------------------------- */
@@ -151,18 +161,30 @@ static bool is_on_its_way(const struct replica *replica, const struct peer *peer
 
 /* The entry behind @message->prev_index, which is @size bytes long, in a frame of its own whose bytes are fetched
  * when they leave. */
-static COLD bool send_big(struct replica *replica, struct peer *peer, struct message *message,
-                          uint64_t size)
+static COLD enum err send_big(struct replica *replica, struct peer *peer, struct message *message,
+                              uint64_t size)
 {
     struct replica_big *big = &replica->bigs[place_of(replica, peer)];
     const uint64_t index = message->prev_index + 1;
+    if (is_on_its_way(replica, peer, message->term, index)) {
+        message->prev_index = index;
+        return OK;
+    }
+
+    /* Heartbeats cannot pass the frame, so it begins only once the disk has responded. */
+    bool in_memory = false;
+    replica->piece.size = 0;
+    const enum err err = store_stream_piece(replica->store, stream_of(replica, peer), index, 0,
+                                            RECORD_HEADER_SIZE, &replica->piece, &in_memory);
+    if (err != OK) return err;
+
     replica->scratch.size = 0;
     message->count = 1;
     message_encode(message, &replica->scratch);
     message->count = 0;
     if (!peer_send_asked(replica->peers, peer, WIRE_APPEND, buf_slice(&replica->scratch), size,
                          index)) {
-        return false;
+        return ERR_FULL;
     }
     const bool follows = big->term == message->term && big->link == peer->link_count &&
                          index > big->last;
@@ -172,7 +194,8 @@ static COLD bool send_big(struct replica *replica, struct peer *peer, struct mes
     big->link = peer->link_count;
     big->ms = replica->now_ms;
     remember(replica, peer, message, index);
-    return true;
+    message->prev_index = index;
+    return OK;
 }
 
 COLD void replica_drop_bigs(struct replica *replica)
@@ -180,21 +203,24 @@ COLD void replica_drop_bigs(struct replica *replica)
     for (uint32_t i = 0; i < replica->peers->count; i++) {
         if (!peer_exists(&replica->peers->list[i])) continue;
         replica->bigs[i].term = 0;
+        replica_backlog_close(&replica->backlogs[i]);
         peer_lane_drop(replica->peers, &replica->peers->list[i], WIRE_APPEND);
     }
 }
 
 /* Reads @piece of a big entry, and verifies the whole with its last one. */
-static enum err read_piece(struct replica *replica, struct replica_big *big,
+static enum err read_piece(struct replica *replica, const struct peer *peer,
                            const struct fragment_piece *piece)
 {
+    struct replica_big *big = &replica->bigs[place_of(replica, peer)];
     bool in_memory = false;
     const uint64_t end = piece->rest_offset + piece->size;
     const uint64_t size = store_entry_size(replica->store, piece->token);
     if (size != piece->body_size - MESSAGE_APPEND_SIZE) return ERR_NOT_FOUND;
     replica->piece.size = 0;
-    const enum err err = store_piece(replica->store, piece->token, piece->rest_offset, piece->size,
-                                     &replica->piece, &in_memory);
+    const enum err err = store_stream_piece(replica->store, stream_of(replica, peer), piece->token,
+                                            piece->rest_offset, piece->size, &replica->piece,
+                                            &in_memory);
     if (err != OK) return err;
     uint64_t skip = 0;
     if (piece->rest_offset == 0) {
@@ -212,20 +238,51 @@ void replica_give(struct replica *replica, struct peer *peer, const struct fragm
 {
     struct replica_big *big = &replica->bigs[place_of(replica, peer)];
     const bool leads = replica->raft.state == RAFT_LEADER && replica->ended == OK;
-    const enum err err = leads ? read_piece(replica, big, piece) : ERR_AGAIN;
+    const enum err err = leads ? read_piece(replica, peer, piece) : ERR_NOT_LEADER;
+    replica->backlogs[place_of(replica, peer)].used_ms = replica->now_ms;
+    if (err == ERR_AGAIN) {
+        peer_lane(peer, WIRE_APPEND)->is_paused = replica->has_backlogs = true;
+        return;
+    }
     if (err == OK) {
         big->ms = replica->now_ms;
         peer_give(replica->peers, peer, piece, buf_slice(&replica->piece));
         return;
     }
     if (err == ERR_CORRUPT || err == ERR_IO) {
-        /* As in send_some. */
-        const bool is_sealed = piece->token <= store_base(replica->store).index;
         store_note_entry(replica->store, piece->token);
-        if (!is_sealed) replica->ended = err;
+        note_unreadable(replica, piece->token, err);
     }
     big->term = 0;
     peer_lane_drop(replica->peers, peer, WIRE_APPEND);
+}
+
+/* ---- appends ---------------------------------------------------------------------------------------- */
+
+static bool is_in_memory(const struct replica *replica, uint64_t index)
+{
+    return index > store_persisted_index(replica->store) ||
+           store_records_near(replica->store, index);
+}
+
+bool replica_may_send_entry(const struct replica *replica, struct peer *peer, uint64_t index)
+{
+    const struct fragment_lane *lane = peer_lane(peer, WIRE_APPEND);
+    const uint64_t *buffer_size = replica->config.buffer_size;
+    if (peer_queued(peer) + lane->waiting > REPLICA_APPEND_QUEUE_SIZE_MAX) return false;
+    if (buffer_size != NULL && peer_queued(peer) > *buffer_size / 2) return false;
+    /* A big entry in the lane needs the stream. */
+    return !fragment_lane_busy(lane) || is_in_memory(replica, index);
+}
+
+enum err replica_send_entries(struct replica *replica, struct peer *peer, struct message *message,
+                              uint64_t last)
+{
+    const uint64_t size = store_entry_size(replica->store, message->prev_index + 1);
+    const enum err err = size > APPEND_SIZE_MAX ? send_big(replica, peer, message, size)
+                                                : send_some(replica, peer, message, last);
+    if (err != OK) note_unreadable(replica, message->prev_index + 1, err);
+    return err;
 }
 
 /* The library bounds appends by count only. They are split by bytes, never shortened: it
@@ -243,30 +300,22 @@ static void send_append(struct replica *replica, struct peer *peer,
     };
     const uint64_t last = append->prev_log_index + append->n_entries;
     send_clock(replica, peer);
+    if (replica->has_backlogs && replica->backlogs[place_of(replica, peer)].is_active &&
+        replica_backlog_extend(replica, peer, last))
+        return;
     if (append->n_entries == 0) {
-        send_empty(replica, peer, &message);
+        replica_send_heartbeat(replica, peer, &message);
         return;
     }
-    while (message.prev_index < last) {
-        uint32_t count = 1;
-        const uint64_t size = store_entry_size(replica->store, message.prev_index + 1);
-        const bool is_big = size > APPEND_SIZE_MAX;
-        if (is_big && is_on_its_way(replica, peer, message.term, message.prev_index + 1)) {
-            send_empty(replica, peer, &message);
+    for (;;) {
+        const uint64_t index = message.prev_index + 1;
+        if (!is_in_memory(replica, index) || !replica_may_send_entry(replica, peer, index) ||
+            is_on_its_way(replica, peer, message.term, index)) {
+            replica_backlog_begin(replica, peer, &message, last);
             return;
         }
-        const uint64_t waiting = peer_lane(peer, WIRE_APPEND)->waiting;
-        if (peer_queued(peer) + waiting > REPLICA_APPEND_QUEUE_SIZE_MAX) return;
-        if (replica->config.buffer_size != NULL &&
-            peer_queued(peer) > *replica->config.buffer_size / 2)
-            return;
-        if (is_big) {
-            if (!send_big(replica, peer, &message, size)) return;
-        } else {
-            count = send_some(replica, peer, &message, last);
-        }
-        if (count == 0) return;
-        message.prev_index += count;
+        if (replica_send_entries(replica, peer, &message, last) != OK) return;
+        if (message.prev_index == last) return;
         message.prev_term = store_term_at(replica->store, message.prev_index);
         CHECK(message.prev_term != 0);
     }
@@ -368,6 +417,7 @@ static COLD void send_install(struct replica *replica, struct peer *peer,
 {
     const struct store_base base = store_base(replica->store);
     replica->retained[place_of(replica, peer)].awaited = install->last_index;
+    replica->backlogs[place_of(replica, peer)].is_active = false;
     /* A newer base exists and the library is told of it at the end of this turn. */
     if (base.index != install->last_index || base.term != install->last_term) return;
     if (!replica_retain_may_offer(replica, peer)) return; /* The library repeats. */

@@ -683,7 +683,6 @@ void log_close(struct log *log)
     mem_free(log->segments);
     mem_free(log->spare_block);
     tail_close(&log->tail);
-    buf_close(&log->window);
     log_index_close(log);
     *log = (struct log){.stopped = true};
 }

@@ -29,7 +29,7 @@
 
 #define LOG_MARK_DELAY_MS 10u      /* idle time before a durable mark */
 #define LOG_NOSPACE_RETRY_MS 1000u /* between attempts to make a segment on a full disk */
-#define LOG_READ_SIZE (256u * KIB) /* read at once from the disk by log_entry() */
+#define LOG_READ_SIZE (256u * KIB) /* read at once from the disk */
 
 struct log_config {
     struct disk *disk;  /* keeps, until log_close */
@@ -140,9 +140,6 @@ struct log {
     struct log_change *changes;
     uint32_t changes_count;
     uint32_t changes_capacity;
-    struct buf window; /* read ahead from the disk: @window_file from @window_offset on */
-    uint32_t window_file;
-    uint64_t window_offset;
 };
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -193,18 +190,15 @@ uint64_t log_term_at(const struct log *log, uint64_t index);
 bool log_change_at(const struct log *log, uint64_t index, uint64_t *change_index,
                    struct slice *payload);
 /* The bytes of the record of entry @index, and where it is on disk (place.file is 0 until it is submitted or placed).
- * @bytes: until the next call of any log function. From disk it is verified.
- *   ERR_NOT_FOUND  before first or past last    ERR_CORRUPT, ERR_IO  the disk does not give it */
-enum err log_entry(struct log *log, uint64_t index, struct place *place, struct slice *bytes);
-/* Appends to @out the records first .. last, verbatim: at least one, then as many as fit into @size_max. Errors as
- * log_entry; @out and @count then hold what was read before it. */
+ * @bytes: until the next call of any log function.
+ *   ERR_NOT_FOUND  before first or past last    ERR_AGAIN  it is only on disk: @bytes has its size, but no data */
+enum err log_entry(const struct log *log, uint64_t index, struct place *place, struct slice *bytes);
+/* Appends to @out the records first .. last, verified: at least one, then as many as fit into @size_max. It blocks.
+ * After ERR_NOT_FOUND, ERR_CORRUPT or ERR_IO, @out and @count hold what was read before. */
 enum err log_read(struct log *log, uint64_t first, uint64_t last, uint64_t size_max,
                   struct buf *out, uint32_t *count);
 /* The size of the record of entry @index; 0: it cannot be read. */
 uint64_t log_entry_size(const struct log *log, uint64_t index);
-/* Appends @size of its bytes from @offset on to @out, from memory (@in_memory) or, not verified, from the disk. */
-enum err log_piece(struct log *log, uint64_t index, uint64_t offset, uint64_t size, struct buf *out,
-                   bool *in_memory);
 /* Bytes of a file that are still in memory, else data is NULL. Until the next append or flush. */
 struct slice log_memory(const struct log *log, struct place place, uint64_t size);
 

@@ -90,6 +90,11 @@ struct log_located {
 enum err log_locate(const struct log *log, uint64_t index, uint64_t other,
                     struct log_located *located);
 
+/* Checks that @bytes, which came from the disk, are the record of entry @index. */
+enum err log_verify(const struct log *log, uint64_t index, struct slice bytes);
+/* The bytes of @segment before this offset never change. A group that is being written lies after it. */
+uint64_t log_written_end(const struct log *log, const struct log_segment *segment);
+
 /* ---- for recover.c: fills a log that is not open yet ----------------------------------------- */
 
 void log_init(struct log *log, const struct log_config *config);

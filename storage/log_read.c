@@ -1,9 +1,6 @@
 #include "storage/base/check.h"
 #include "storage/log_index.h"
 
-/* A read-ahead buffer that grew for one large record is given back with the next small one. */
-#define WINDOW_KEEP_SIZE (4u * LOG_READ_SIZE)
-
 struct slice log_memory(const struct log *log, struct place place, uint64_t size)
 {
     const struct slice bytes = tail_find(&log->tail, place.file, place.offset, size);
@@ -30,8 +27,7 @@ static enum err file_read(struct log *log, const struct log_segment *segment, ui
     return disk->read(disk->context, segment->handle, offset, data, size);
 }
 
-/* What came from the disk must be the record that was written there. */
-static enum err verify(const struct log *log, uint64_t index, struct slice bytes)
+enum err log_verify(const struct log *log, uint64_t index, struct slice bytes)
 {
     struct record record;
     uint64_t size = 0;
@@ -43,37 +39,13 @@ static enum err verify(const struct log *log, uint64_t index, struct slice bytes
     return OK;
 }
 
-/* Up to here the file holds what it will always hold; a group under way is behind it. */
-static uint64_t written_end(const struct log *log, const struct log_segment *segment)
+uint64_t log_written_end(const struct log *log, const struct log_segment *segment)
 {
     const bool under_way = log->write_pending && segment == log->active;
     return under_way ? log->write_op.offset : segment->file.used;
 }
 
-/* Makes the window hold the record in @slot, and what follows it while it is at it. */
-static enum err window_fill(struct log *log, const struct log_segment *segment,
-                            struct log_slot slot, struct slice *bytes)
-{
-    struct buf *window = &log->window;
-    const uint64_t end = log->window_offset + window->size;
-    if (log->window_file != segment->file.number || slot.offset < log->window_offset ||
-        slot.offset + (uint64_t)slot.size > end) {
-        uint64_t size = written_end(log, segment) - slot.offset;
-        if (size > LOG_READ_SIZE) size = LOG_READ_SIZE;
-        if (size < slot.size) size = slot.size;
-        window->size = 0;
-        if (size <= LOG_READ_SIZE) buf_trim(window, WINDOW_KEEP_SIZE);
-        log->window_file = segment->file.number;
-        log->window_offset = slot.offset;
-        const enum err err = file_read(log, segment, slot.offset, buf_reserve(window, size), size);
-        if (err != OK) return err;
-        window->size = size;
-    }
-    *bytes = slice_of(window->data + (slot.offset - log->window_offset), slot.size);
-    return OK;
-}
-
-enum err log_entry(struct log *log, uint64_t index, struct place *place, struct slice *bytes)
+enum err log_entry(const struct log *log, uint64_t index, struct place *place, struct slice *bytes)
 {
     if (index < log->first_index || index > log->last_index) return ERR_NOT_FOUND;
     if (index > log_index_submitted(log)) {
@@ -88,9 +60,8 @@ enum err log_entry(struct log *log, uint64_t index, struct place *place, struct 
     *place = (struct place){.file = segment->file.number, .offset = slot.offset};
     *bytes = log_memory(log, *place, slot.size);
     if (bytes->data != NULL) return OK;
-    enum err err = window_fill(log, segment, slot, bytes);
-    if (err == OK) err = verify(log, index, *bytes);
-    return err;
+    bytes->size = slot.size;
+    return ERR_AGAIN;
 }
 
 /* Reads neighbours on the disk from @index to at most @last in one go, up to @room bytes or one
@@ -115,7 +86,7 @@ static enum err read_run(struct log *log, uint64_t index, uint64_t last, uint64_
     enum err err = file_read(log, segment, start, at, size);
     for (uint64_t done = 0; err == OK && done < size;) {
         slot = segment->slots[index + *count - segment->slots_first];
-        err = verify(log, index + *count, slice_of(at + done, slot.size));
+        err = log_verify(log, index + *count, slice_of(at + done, slot.size));
         if (err != OK) break;
         done += slot.size;
         out->size = out_start + done;
@@ -171,30 +142,6 @@ uint64_t log_entry_size(const struct log *log, uint64_t index)
     const struct log_segment *segment = log_index_find(log, index, &slot);
     CHECK(segment != NULL);
     return slot.size;
-}
-
-enum err log_piece(struct log *log, uint64_t index, uint64_t offset, uint64_t size, struct buf *out,
-                   bool *in_memory)
-{
-    struct log_slot slot;
-    if (index < log->first_index || index > log->last_index) return ERR_NOT_FOUND;
-    CHECK(offset + size <= log_entry_size(log, index));
-    *in_memory = true;
-    if (index > log_index_submitted(log)) {
-        buf_append(out, log_index_pending(log, index).data + offset, size);
-        return OK;
-    }
-    const struct log_segment *segment = log_index_find(log, index, &slot);
-    const struct slice bytes = tail_find(&log->tail, segment->file.number, slot.offset, slot.size);
-    if (bytes.data != NULL) {
-        buf_append(out, bytes.data + offset, size);
-        return OK;
-    }
-    *in_memory = false;
-    uint8_t *at = buf_extend(out, size);
-    const enum err err = file_read(log, segment, slot.offset + offset, at, size);
-    if (err != OK) out->size -= size;
-    return err;
 }
 
 /* The slots of @segment from @index on towards @other, as long as they lie within LOG_READ_SIZE. */

@@ -100,6 +100,8 @@ void store_close(struct store *store)
     store_reads_settle(store);
     store_probe_settle(store);
     store_pasts_close(store);
+    store_stream_close(&store->unapplied);
+    store_chunks_close(store);
     store_compact_abandon(store);
     store_scrub_close(store);
     store_tidy_settle(store);
@@ -254,12 +256,6 @@ uint64_t store_entry_size(const struct store *store, uint64_t index)
     return log_entry_size(&store->log, index);
 }
 
-enum err store_piece(struct store *store, uint64_t index, uint64_t offset, uint64_t size,
-                     struct buf *out, bool *in_memory)
-{
-    return log_piece(&store->log, index, offset, size, out, in_memory);
-}
-
 /* ---- state ---------------------------------------------------------------------------------------- */
 
 uint64_t store_applied_index(const struct store *store)
@@ -328,7 +324,7 @@ void store_turn(struct store *store, uint64_t now_ms)
     store_compact_turn(store, now_ms);
     store_scrub_turn(store, now_ms);
     store_tidy_turn(store);
-    if (!list_empty(&store->chunks)) store_pasts_turn(store);
+    if (!list_empty(&store->chunks)) store_chunks_turn(store);
     if (!store->is_burying) return;
     store->is_burying = spaces_bury(&store->spaces, BURY_STEPS);
     store_measure(store);

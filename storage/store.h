@@ -108,15 +108,13 @@ uint64_t store_flushing(const struct store *store); /* bytes of the group write 
  * ERR_NOSPACE: it is not, the next segment cannot be made. */
 enum err store_flush_wait(struct store *store);
 /* Appends to @out whole records from @first on, verbatim: at least one if it exists, then as many as
- * fit into @size_max. @count receives how many. From memory when recent, else from disk.
+ * fit into @size_max. @count receives how many. It blocks, so a serving node uses store_stream.h instead.
  *   ERR_NOT_FOUND  before the first index or past the last
  *   ERR_CORRUPT, ERR_IO  the disk no longer gives what was written */
 enum err store_read(struct store *store, uint64_t first, uint64_t last, uint64_t size_max,
                     struct buf *out, uint32_t *count);
-/* A record too big to be read at once: its size (0: it is not here), and pieces, not verified unless @in_memory. */
+/* The size of the record of entry @index; 0: the log does not have it. */
 uint64_t store_entry_size(const struct store *store, uint64_t index);
-enum err store_piece(struct store *store, uint64_t index, uint64_t offset, uint64_t size,
-                     struct buf *out, bool *in_memory);
 
 /* ---- state --------------------------------------------------------------------------------------- */
 
@@ -130,8 +128,9 @@ int64_t store_offset(const struct store *store, uint64_t revision);
 enum err store_apply(struct store *store, uint64_t index);
 /* The same in slices: as much as is worth *@work effects, from which it is taken off; an entry counts as one more, and
  * as one for each 4 KiB. An entry takes place as a whole: one that is worth more is left for later, or applied all
- * the same and alone if @at_least_one. */
+ * the same and alone if @at_least_one. It does not block, but stops at an entry that is still being read. */
 enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one, uint64_t *work);
+bool store_apply_waits(const struct store *store); /* For that read. */
 
 struct spaces *store_spaces(struct store *store);
 struct keydir *store_keydir(struct store *store, uint16_t space);

@@ -283,6 +283,15 @@ uint64_t store_placeable_index(const struct store *store)
     return log_placeable_index(&store->log);
 }
 
+/* Closes the stream unless the next entry is on disk, too. */
+static COLD void end_read_ahead(struct store *store)
+{
+    struct place place;
+    struct slice bytes;
+    if (log_entry(&store->log, store->applied_index + 1, &place, &bytes) != ERR_AGAIN)
+        store_stream_close(&store->unapplied);
+}
+
 NOINLINE enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one,
                                    uint64_t *work)
 {
@@ -293,7 +302,8 @@ NOINLINE enum err store_apply_some(struct store *store, uint64_t index, bool at_
         const uint64_t next = store->applied_index + 1;
         struct place place;
         struct slice bytes;
-        enum err err = log_entry(&store->log, next, &place, &bytes);
+        enum err err = store_stream_entry(store, &store->unapplied, next, &place, &bytes);
+        if (err == ERR_AGAIN) return OK;
         if (err != OK) return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         CHECK(place.file > 0);
         struct record record;
@@ -308,11 +318,21 @@ NOINLINE enum err store_apply_some(struct store *store, uint64_t index, bool at_
         is_forced = false;
         *work -= more < *work ? more : *work;
     }
+    if (store_stream_is_open(&store->unapplied)) end_read_ahead(store);
     return OK;
+}
+
+bool store_apply_waits(const struct store *store)
+{
+    return store_stream_waits(&store->unapplied);
 }
 
 enum err store_apply(struct store *store, uint64_t index)
 {
     uint64_t work = UINT64_MAX;
-    return store_apply_some(store, index, false, &work);
+    for (;;) {
+        const enum err err = store_apply_some(store, index, false, &work);
+        if (err != OK || store->applied_index >= index) return err;
+        store_stream_wait(store, &store->unapplied);
+    }
 }

@@ -14,11 +14,13 @@
 #include "storage/recent_deletes.h"
 #include "storage/store.h"
 #include "storage/store_changes.h"
+#include "storage/store_chunk.h"
 #include "storage/store_compact.h"
 #include "storage/store_history.h"
 #include "storage/store_past.h"
 #include "storage/store_scrub.h"
 #include "storage/store_space.h"
+#include "storage/store_stream.h"
 #include "storage/store_value.h"
 #include "storage/value_repair.h"
 #include "storage/witness.h"
@@ -149,6 +151,7 @@ struct store {
     uint64_t tail_misses;
     struct store_changes changes;
     struct store_probe probe;
+    struct store_stream unapplied; /* Reads the entries for store_apply_some(). */
 };
 
 /* Updates store.memory. */
@@ -199,10 +202,7 @@ void store_probe_settle(struct store *store);
 /* The effect of @entry is about to be applied. */
 void store_pasts_note(struct store *store, const struct hint_entry *entry);
 void store_pasts_check(const struct store *store);
-/* Part of file @number is being read. */
-bool store_chunks_has(const struct store *store, uint32_t number);
-void store_pasts_turn(struct store *store);
-/* Views mean nothing from now on; waits for what is being read. */
+/* Views mean nothing from now on. */
 void store_pasts_close(struct store *store);
 
 /* ---- store_files.c ------------------------------------------------------------------------------- */

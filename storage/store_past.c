@@ -6,23 +6,12 @@
 #include "storage/hint_build.h"
 #include "storage/log_index.h"
 #include "storage/prewrite.h"
+#include "storage/store_chunk.h"
 #include "storage/store_inner.h"
 
 #define EFFECTS_MIN 64u
 #define UNIT_SIZE (16u * KIB) /* bytes that cost as much to verify as one effect to look at */
 #define DATA_PIECE_SIZE (128u * KIB) /* Of a file without a hint, per read. */
-
-struct store_chunk {
-    struct list link; /* In store.pieces. */
-    struct disk_op op;
-    uint32_t number; /* of the file */
-    char name[HINT_NAME_SIZE];
-    struct buf bytes;
-    bool is_done;
-    bool is_orphan;                /* Nobody wants it any more. */
-    struct store_records *records; /* Whose it is; NULL: nobody's. */
-    uint64_t verified_index;       /* The entry whose checksum was verified last. */
-};
 
 struct store_past_file {
     uint32_t number;
@@ -77,71 +66,13 @@ bool store_range_is_locked(struct store *store, uint32_t database, struct slice 
            prewrite_locks_range(store, &prewrite, database, from, to);
 }
 
-/* ---- pieces of files --------------------------------------------------------------------------------- */
-
-static void store_chunk_done(struct disk_op *op)
-{
-    struct store_chunk *chunk = op->owner;
-    chunk->is_done = true;
-}
-
-/* @handle -1: of the hint of that file. */
-static struct store_chunk *chunk_begin(struct store *store, uint32_t number, disk_file handle,
-                                       uint64_t offset, uint64_t size)
-{
-    struct store_chunk *chunk = mem_zero(sizeof *chunk);
-    chunk->number = number;
-    if (handle < 0) hint_name(chunk->name, store->config.folder, number);
-    chunk->op = (struct disk_op){.kind = DISK_READ,
-                                 .lane = DISK_LANE_READ,
-                                 .file = handle,
-                                 .name = chunk->name,
-                                 .offset = offset,
-                                 .size = size,
-                                 .done = store_chunk_done,
-                                 .owner = chunk};
-    (void)buf_reserve_exact(&chunk->bytes, size);
-    chunk->op.into = buf_extend(&chunk->bytes, size);
-    list_init(&chunk->link);
-    list_append(&store->chunks, &chunk->link);
-    store->config.disk->submit(store->config.disk->context, &chunk->op);
-    return chunk;
-}
-
-static void chunk_free(struct store_chunk *chunk)
-{
-    CHECK(chunk->is_done);
-    list_remove(&chunk->link);
-    buf_close(&chunk->bytes);
-    mem_free(chunk);
-}
-
-static void chunk_end(struct store_chunk *chunk)
-{
-    if (chunk == NULL) return;
-    chunk->is_orphan = true;
-    chunk->records = NULL;
-    if (chunk->is_done) chunk_free(chunk);
-}
-
-bool store_chunks_has(const struct store *store, uint32_t number)
-{
-    for (const struct list *at = store->chunks.next; at != &store->chunks; at = at->next) {
-        if (LIST_ITEM(at, const struct store_chunk, link)->number == number) return true;
-    }
-    return false;
-}
-
-void store_pasts_turn(struct store *store)
-{
-    for (struct list *at = store->chunks.next, *next; at != &store->chunks; at = next) {
-        next = at->next;
-        struct store_chunk *chunk = LIST_ITEM(at, struct store_chunk, link);
-        if (chunk->is_orphan && chunk->is_done) chunk_free(chunk);
-    }
-}
-
 /* ---- entries ------------------------------------------------------------------------------------------ */
+
+static void read_range(struct store *store, struct store_records *records, struct store_range range)
+{
+    store_chunk_begin(store, &records->chunk, range,
+                      (struct disk_flow){.id = records, .is_background = records->is_background});
+}
 
 /* The record at @located in what was read, if it is there. */
 static enum err from_chunk(struct store_chunk *chunk, const struct log_located *located,
@@ -180,10 +111,9 @@ enum err store_records_read(struct store *store, struct store_records *records, 
     err = from_chunk(records->chunk, &located, index, record);
     if (err == ERR_CORRUPT || err == ERR_IO) store_note_entry(store, index);
     if (err != ERR_MORE) return err;
-    chunk_end(records->chunk);
-    records->chunk = chunk_begin(store, located.place.file, located.handle, located.span_offset,
-                                 located.span_size);
-    records->chunk->records = records;
+    read_range(store, records,
+               (struct store_range){located.place.file, located.handle, located.span_offset,
+                                    located.span_size});
     return ERR_AGAIN;
 }
 
@@ -207,9 +137,8 @@ enum err store_records_read_part(struct store *store, struct store_records *reco
         *bytes = buf_slice(&chunk->bytes);
         return chunk->is_done ? chunk->op.result : ERR_AGAIN;
     }
-    chunk_end(records->chunk);
-    records->chunk = chunk_begin(store, located.place.file, located.handle, begin, size);
-    records->chunk->records = records;
+    read_range(store, records,
+               (struct store_range){located.place.file, located.handle, begin, size});
     return ERR_AGAIN;
 }
 
@@ -226,7 +155,7 @@ bool store_records_waits(const struct store_records *records)
 
 void store_records_close(struct store *store, struct store_records *records)
 {
-    if (store != NULL) chunk_end(records->chunk);
+    if (store != NULL) store_chunk_end(&records->chunk);
     records->chunk = NULL;
 }
 
@@ -382,12 +311,6 @@ void store_pasts_close(struct store *store)
         lose(past, ERR_NOT_FOUND);
         detach(past);
     }
-    while (!list_empty(&store->chunks)) {
-        struct store_chunk *chunk = LIST_ITEM(store->chunks.next, struct store_chunk, link);
-        if (!chunk->is_done) store->config.disk->wait(store->config.disk->context, &chunk->op);
-        if (chunk->records != NULL) chunk->records->chunk = NULL;
-        chunk_free(chunk);
-    }
 }
 
 /* ---- what is about to change ---------------------------------------------------------------------------- */
@@ -489,8 +412,7 @@ static void file_end(struct store_scan *scan)
 {
     if (scan->is_open) hint_reader_close(&scan->reader);
     scan->is_open = false;
-    chunk_end(scan->piece.chunk);
-    scan->piece.chunk = NULL;
+    store_chunk_end(&scan->piece.chunk);
     if (scan->stream != NULL) hint_build_stream_close(scan->stream);
     mem_free(scan->stream);
     scan->stream = NULL;
@@ -500,8 +422,7 @@ static void file_end(struct store_scan *scan)
 void store_scan_end(struct store_scan *scan)
 {
     file_end(scan);
-    chunk_end(scan->records.chunk);
-    scan->records.chunk = NULL;
+    store_chunk_end(&scan->records.chunk);
     buf_close(&scan->files);
 }
 
@@ -588,12 +509,9 @@ static void hint_read(struct store *store, struct store_scan *scan, uint32_t num
 {
     const uint64_t rest = hint_size - offset;
     const uint64_t size = rest < HINT_PIECE_SIZE ? rest : HINT_PIECE_SIZE;
-    struct store_chunk *former = scan->piece.chunk;
-    scan->piece.chunk = chunk_begin(store, number, -1, offset, size);
-    scan->piece.chunk->records = &scan->piece;
-    /* What the reader looked at goes with the former one; it has nothing until the next one is there. */
+    /* What the reader looked at goes with the previous chunk; it has nothing until the next one is there. */
     if (scan->is_open) hint_reader_feed(&scan->reader, slice_of("", 0));
-    chunk_end(former);
+    read_range(store, &scan->piece, (struct store_range){number, -1, offset, size});
 }
 
 /* The reader gets what was read. */
@@ -667,10 +585,9 @@ static enum err scan_data(struct store *store, struct store_scan *scan, uint32_t
     uint64_t used = 0;
     if (store_file_handle(store, number, &handle, &used) != OK) return ERR_IO;
     const uint64_t rest = scan->stream->build.file.used - scan->stream->offset;
-    chunk_end(scan->piece.chunk);
-    scan->piece.chunk = chunk_begin(store, number, handle, scan->stream->offset,
-                                    rest < DATA_PIECE_SIZE ? rest : DATA_PIECE_SIZE);
-    scan->piece.chunk->records = &scan->piece;
+    read_range(store, &scan->piece,
+               (struct store_range){number, handle, scan->stream->offset,
+                                    rest < DATA_PIECE_SIZE ? rest : DATA_PIECE_SIZE});
     return ERR_AGAIN;
 }
 

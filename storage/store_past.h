@@ -49,6 +49,7 @@ struct store_chunk;
  * chunk is its own, and is without one when the store was closed. */
 struct store_records {
     struct store_chunk *chunk;
+    bool is_background; /* See struct disk_flow. Set by the reader. */
 };
 /* The entry @index, and where it lies; @other: the entry up to which the caller will go on, behind or before it.
  * Borrowed until the next call of any function of this store.

@@ -228,5 +228,25 @@ class UnreadableFile(unittest.TestCase):
             self.assertEqual(0, self.read_all(victim))
 
 
+class HungReads(unittest.TestCase):
+    def test_a_returning_follower_does_not_block_the_event_loop(self):
+        with Cluster(start=False, memory_limit="256mb", scrub_rate=0) as cluster:
+            faults = {node: faultio.Faults(node) for node in cluster.nodes}
+            for node, fault in faults.items():
+                node.environment = fault.environment
+            leader, follower = cluster.start().leader(), cluster.followers()[0]
+            follower.kill()
+            with leader.client(5) as client:
+                for key in range(100):
+                    client.call("SET", key, os.urandom(400_000))
+                faults[leader].arm(faultio.READ, faultio.HANG, name=".log")
+                follower.start()
+                wait_until("a read of the log hangs", lambda: faults[leader].hits > 0)
+                for count in range(1, 20):
+                    self.assertEqual(count, client.call("INCR", "hot"))
+            faults[leader].disarm()
+            cluster.wait_converged()
+
+
 if __name__ == "__main__":
     harness.main()

@@ -1,11 +1,8 @@
 #!/usr/bin/env python3
 """Known issues in which a request waits for something that should not concern it."""
 
-import random
-
 from known import Case, expected_failure, happens, harness, has_input
 
-import faultio
 from importing import run
 
 
@@ -34,34 +31,6 @@ class RestartedScript(Waits):
             return not (has_input(client, 3) and client.read())
         with expected_failure("a write waits"):
             self.assertFalse(happens(is_blocked, 30), "a write waits")
-
-
-class HungReads(Waits):
-    def setUp(self):
-        self.nodes = self.cluster(3, start=False, memory_limit="256mb")
-        faults = {node: faultio.Faults(node) for node in self.nodes.nodes}
-        for node, fault in faults.items():
-            node.environment = fault.environment
-        self.leader, self.follower = self.nodes.start().leader(), self.nodes.followers()[0]
-        self.faults = faults[self.leader]
-
-    def hang_old_values(self):
-        client = self.connect(self.leader)
-        for key in range(100):
-            client.call("SET", key, random.randbytes(400_000))
-        self.faults.arm(faultio.READ, faultio.HANG)
-
-    def test_a_returning_follower_does_not_block_the_event_loop(self):
-        self.follower.kill()
-        client = self.connect(self.leader)
-        self.hang_old_values()
-        self.follower.start()
-
-        def is_blocked():
-            client.send("PING")
-            return not (has_input(client, 3) and client.read())
-        with expected_failure("PING waits"):
-            self.assertFalse(happens(is_blocked, 15), "PING waits")
 
 
 class SlowSearches(Waits):

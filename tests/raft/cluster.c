@@ -270,9 +270,16 @@ static void collect_slowly(struct cluster *cluster, uint32_t from)
             packet_queue(cluster, from, to, slice_of(peer->out.data + peer->out_start, size),
                          cluster->now + cluster->delay_min);
             peer->out_start += size;
+            cluster->carried_size += size;
             left -= size;
         }
     }
+}
+
+void cluster_finish_reads(struct node *node, struct peer *peer)
+{
+    store_stream_wait(node->store, &node->replica->backlogs[peer - node->peers.list].stream);
+    replica_backlog_turn(node->replica);
 }
 
 /* Lets everything that waits in lanes into the queue. */
@@ -283,6 +290,9 @@ static void fill(struct cluster *cluster, uint32_t from, struct peer *peer, stru
         pump(&cluster->nodes[from], peer);
         buf_append(all, peer->out.data + peer->out_start, peer_queued(peer));
         peer->out_start = peer->out.size;
+        /* A packet has all fragments of a frame, so the disk cannot take time in between. */
+        if (peer_lane(peer, WIRE_APPEND)->is_paused)
+            cluster_finish_reads(&cluster->nodes[from], peer);
     } while (peer_lanes_busy(peer));
 }
 

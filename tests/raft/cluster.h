@@ -61,6 +61,7 @@ struct cluster {
     uint64_t delay_min;
     uint64_t delay_max;
     uint64_t rate; /* bytes that one node sends to another in a millisecond; 0: all at once */
+    uint64_t carried_size; /* Bytes that were sent at that rate. */
     uint64_t segment_size;
     uint64_t retention_size;
     uint64_t scrub_rate;
@@ -92,6 +93,8 @@ void cluster_run(struct cluster *cluster, uint64_t ms);
 void cluster_tick(struct cluster *cluster);
 void cluster_turn(struct cluster *cluster, uint32_t place);
 void cluster_collect(struct cluster *cluster, uint32_t from);
+/* Completes the disk reads of @node for @peer, and resumes sending. */
+void cluster_finish_reads(struct node *node, struct peer *peer);
 /* Hands @bytes to the link of @to that belongs to @from, and the frame in it to the replica. */
 enum err cluster_deliver(struct cluster *cluster, uint32_t from, uint32_t to, struct slice bytes);
 /* Place of the leader of the highest term, or count. */

@@ -148,11 +148,87 @@ TEST(big, a_damaged_entry_is_not_sent)
                                 store_entry_size(node->store, index), index));
     while (replica->ended == OK && peer_lanes_busy(peer)) {
         while (peer_pump(&node->peers, peer, &piece)) replica_give(replica, peer, &piece);
+        cluster_finish_reads(node, peer);
         peer->out_start = peer->out.size;
     }
     EXPECT_EQ(replica->ended, ERR_CORRUPT);
     buf_close(&names);
     replica->ended = OK;
+    cluster_end(cluster);
+}
+
+/* ---- catching up from the disk ------------------------------------------------------------------------- */
+
+/* Restarts a follower that has missed about 10 MiB of small and big entries. Returns its place. */
+static uint32_t return_after_absence(struct cluster *cluster, uint32_t leader)
+{
+    const uint32_t other = (leader + 1) % 3;
+    cluster_down(cluster, other, false);
+    for (uint32_t i = 0; i < 4; i++) {
+        cluster_write(cluster, leader, 100, 10u * KIB);
+        cluster_write(cluster, leader, 1, 1500u * KIB);
+    }
+    cluster_write(cluster, leader, 20, 10u * KIB);
+    cluster->rate = MIB;
+    cluster_up(cluster, other);
+    return other;
+}
+
+TEST(backlog, a_returning_follower_gets_each_entry_once_however_slow_the_disks_are)
+{
+    static const uint64_t delays[][2] = {{0, 3}, {70, 3}, {0, 200}};
+    for (uint32_t i = 0; i < 3; i++) {
+        struct cluster *cluster = roomy_cluster(5 + i);
+        const uint32_t leader = cluster_leader(cluster);
+        const uint64_t term = replica_term(replica_of(cluster, leader));
+        const uint32_t other = return_after_absence(cluster, leader);
+        cluster->nodes[leader].disk.read_delay = delays[i][0];
+        cluster->nodes[other].disk.latency_max = delays[i][1];
+
+        EXPECT_TRUE(cluster_converge(cluster, 10000));
+        EXPECT_LT(10000u * KIB, cluster->carried_size);
+        EXPECT_LT(cluster->carried_size, 11u * MIB);
+        EXPECT_EQ(replica_term(replica_of(cluster, leader)), term);
+        EXPECT_EQ(cluster->installs, 0);
+        cluster_run(cluster, 2 * CLUSTER_ELECTION_MS);
+        EXPECT_FALSE(replica_of(cluster, leader)->has_backlogs);
+        cluster_end(cluster);
+    }
+}
+
+TEST(backlog, heartbeats_and_commits_continue_while_reads_hang)
+{
+    struct cluster *cluster = roomy_cluster(8);
+    const uint32_t leader = cluster_leader(cluster);
+    const uint32_t other = return_after_absence(cluster, leader);
+    const uint64_t last = store_last_index(cluster->nodes[other].store);
+    cluster->nodes[leader].disk.read_delay = UINT32_MAX;
+
+    cluster_run(cluster, 10 * CLUSTER_ELECTION_MS);
+    cluster_write(cluster, leader, 3, 100);
+    EXPECT_EQ(replica_leader(replica_of(cluster, other)), cluster_id(leader));
+    EXPECT_EQ(store_last_index(cluster->nodes[other].store), last);
+    EXPECT_FALSE(replica_backlog_is_due(replica_of(cluster, leader)));
+
+    cluster->nodes[leader].disk.read_delay = 0;
+    EXPECT_TRUE(cluster_converge(cluster, 2000));
+    cluster_end(cluster);
+}
+
+TEST(backlog, reads_are_background_work_unless_the_quorum_needs_the_follower)
+{
+    struct cluster *cluster = roomy_cluster(9);
+    const uint32_t leader = cluster_leader(cluster);
+    const struct sim_lane *reads = &cluster->nodes[leader].disk.lanes[DISK_LANE_READ];
+    (void)return_after_absence(cluster, leader);
+    cluster->nodes[leader].disk.read_delay = 30;
+    cluster_run(cluster, 150);
+    EXPECT_TRUE(reads->last->flow.is_background);
+
+    cluster_down(cluster, (leader + 2) % 3, false);
+    cluster_run(cluster, 150);
+    EXPECT_FALSE(reads->last->flow.is_background);
+    EXPECT_TRUE(cluster_converge(cluster, 5000));
     cluster_end(cluster);
 }
 

@@ -184,8 +184,8 @@ TEST(replica, a_lagging_follower_applies_a_little_in_each_turn)
         const uint64_t persisted = store_persisted_index(node->store);
         const uint64_t committed = replica_committed(node->replica);
         if (after - before > most) most = after - before;
-        /* It does not wait for anything to go on. */
-        if (after < persisted && after < committed) {
+        /* It waits for nothing but the read of the next entry. */
+        if (after < persisted && after < committed && !store_apply_waits(node->store)) {
             EXPECT_LE(replica_deadline(node->replica), cluster->now);
         }
     }

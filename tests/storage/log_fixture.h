@@ -205,10 +205,11 @@ static inline void fixture_verify(struct fixture *fixture)
         struct place place;
         struct slice bytes;
         const uint64_t start = want.size;
-        EXPECT_EQ(log_entry(log, i, &place, &bytes), OK);
+        const enum err err = log_entry(log, i, &place, &bytes);
         fixture_record(i, model->term[i], model->size[i], &want);
         EXPECT_EQ(bytes.size, want.size - start);
-        EXPECT_BYTES(bytes.data, want.data + start, bytes.size);
+        EXPECT_EQ(err, bytes.data != NULL ? OK : ERR_AGAIN);
+        if (err == OK) EXPECT_BYTES(bytes.data, want.data + start, bytes.size);
         uint64_t change_index = 0;
         struct slice payload;
         const uint64_t change = i - (i + 49) % 50;

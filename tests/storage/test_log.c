@@ -307,12 +307,10 @@ TEST(log, damage_on_the_disk_is_reported_by_reads)
     }
     struct place place;
     struct slice bytes;
-    EXPECT_EQ(log_entry(&f.log, 4, &place, &bytes), OK);
+    EXPECT_EQ(log_entry(&f.log, 4, &place, &bytes), ERR_AGAIN);
     char name[SEGMENT_NAME_SIZE];
     segment_name(name, FIXTURE_FOLDER, place.file);
     sim_disk_flip(&f.disk, name, (place.offset + 300) * 8 + 2);
-    EXPECT_EQ(log_entry(&f.log, 1, &place, &bytes), OK); /* reads ahead, the damage included */
-    EXPECT_EQ(log_entry(&f.log, 4, &place, &bytes), ERR_CORRUPT);
     struct buf out = {0};
     uint32_t count = 0;
     EXPECT_EQ(log_read(&f.log, 3, 9, 100000, &out, &count), ERR_CORRUPT);
@@ -566,10 +564,11 @@ TEST(log, memory_of_a_large_record_is_taken)
     fixture_close(&f);
     fixture_open(&f);
     EXPECT_EQ(f.log.last_index, last);
-    struct place place;
-    struct slice bytes;
-    EXPECT_EQ(log_entry(&f.log, last, &place, &bytes), OK);
-    EXPECT_TRUE(slice_equal(bytes, buf_slice(&record)));
+    struct buf read = {0};
+    uint32_t count = 0;
+    EXPECT_EQ(log_read(&f.log, last, last, 0, &read, &count), OK);
+    EXPECT_TRUE(slice_equal(buf_slice(&read), buf_slice(&record)));
+    buf_close(&read);
     buf_close(&record);
     fixture_end(&f);
 }

@@ -136,6 +136,11 @@ TEST(store, entries_are_applied_in_slices_of_bounded_work_and_each_as_a_whole)
         uint64_t work = 100;
         EXPECT_LT(slices, last - first);
         EXPECT_EQ(store_apply_some(model.store, last, true, &work), OK);
+        while (store_apply_waits(model.store)) {
+            sim_disk_settle(&model.disk);
+            const bool is_first = store_applied_index(model.store) == before;
+            EXPECT_EQ(store_apply_some(model.store, last, is_first, &work), OK);
+        }
         const uint64_t after = store_applied_index(model.store);
         EXPECT_LT(before, after);
         uint64_t effects = 0;
