@@ -126,6 +126,17 @@ void hint_add(struct hint *hint, const struct hint_entry *entry)
     if (hint->bytes.size - hint->chunk_start >= HINT_CHUNK_SIZE) chunk_seal(hint);
 }
 
+uint64_t hint_digest(uint64_t digest, const struct hint_entry *entry)
+{
+    const uint64_t fields[] = {
+        (uint64_t)entry->space << 16 | (uint64_t)entry->flags << 8 | entry->kind,
+        (uint64_t)entry->offset << 32 | entry->value_size, entry->revision, entry->expiry_ms};
+    digest = hash64_seeded(fields, sizeof fields, digest);
+    digest = hash64_seeded(entry->key.data, entry->key.size, digest);
+    return value_inline(entry) ? hash64_seeded(entry->value.data, entry->value_size, digest)
+                               : digest;
+}
+
 struct hint_mark hint_mark(const struct hint *hint)
 {
     return (struct hint_mark){

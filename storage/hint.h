@@ -78,6 +78,8 @@ void hint_recycle(struct hint *hint, struct hint *next);
  * taken at once, which the system provides page by page: to grow from 16 to 32 MiB by copying takes 6 ms. */
 void hint_expect(struct hint *hint, uint64_t source_size);
 void hint_add(struct hint *hint, const struct hint_entry *entry);
+/* Extends the @digest of a sequence of entries, initially 0, by what a hint stores of @entry. */
+uint64_t hint_digest(uint64_t digest, const struct hint_entry *entry);
 /* Takes back everything that was added after @mark was taken. */
 struct hint_mark {
     uint64_t size;

@@ -41,13 +41,18 @@ static bool is_void(const struct hint_build_stream *stream, uint64_t index, uint
     return index > stream->build.file.last_index;
 }
 
+static bool is_visited(const struct hint_build_stream *stream, uint64_t index, uint32_t offset)
+{
+    return (stream->has_all_cuts || stream->is_optimistic) && !is_void(stream, index, offset);
+}
+
 static void effect_add(struct hint_build *build, uint64_t revision, uint32_t offset,
                        const struct effect *effect)
 {
     const struct hint_build_stream *stream = build->stream;
     if (stream == NULL) {
         hint_build_effect(&build->hint, revision, offset, effect);
-    } else if (stream->has_all_cuts && !is_void(stream, revision_index(revision), offset)) {
+    } else if (stream->visit != NULL && is_visited(stream, revision_index(revision), offset)) {
         const struct hint_entry entry = hint_entry_of(effect, revision, offset);
         stream->visit(stream->context, &entry);
     }
@@ -177,8 +182,13 @@ static enum err group_add(struct hint_build *build, struct slice bytes,
         enum err err = record_decode(rest, &record, &size);
         if (err == ERR_MORE) err = ERR_CORRUPT;
         if (err != OK) return wrong(build, err, "a group of records is corrupt");
-        err = record_add(build, &record, (uint32_t)(build->offset + position));
+        const uint32_t offset = (uint32_t)(build->offset + position);
+        err = record_add(build, &record, offset);
         if (err != OK) return err;
+        const struct hint_build_stream *stream = build->stream;
+        if (stream != NULL && stream->visit_record != NULL && record.type != RECORD_CUT &&
+            is_visited(stream, record.index, offset))
+            stream->visit_record(stream->context, &record, slice_of(rest.data, size));
         position += size;
     }
     if (position != end) return wrong(build, ERR_CORRUPT, "a group of records is corrupt");
@@ -274,6 +284,7 @@ enum err hint_build_stream_feed(struct hint_build_stream *stream, struct slice d
     enum err err = hint_build_feed(build, data);
     if (err == OK) err = stream->offset < build->file.used ? ERR_MORE : hint_build_finish(build);
     if (err != OK || stream->has_all_cuts) return err;
+    if (stream->is_optimistic && stream->cuts.size == 0) return OK;
 
     const struct log_file file = build->file;
     const struct hint_source source = {

@@ -60,6 +60,11 @@ struct hint_build_stream {
     struct hint_build build;
     void (*visit)(void *context, const struct hint_entry *entry);
     void *context;
+    /* May be set after opening. The first pass then visits too, and is the only one unless it finds a cut record. The
+     * caller discards what it has visited when @offset returns to 0. */
+    bool is_optimistic;
+    /* May be set after opening, with a @visit of NULL. It receives the whole records of a segment that are not void. */
+    void (*visit_record)(void *context, const struct record *record, struct slice bytes);
     uint64_t offset; /* Of the next bytes to feed. */
     struct buf cuts; /* The cut records: u64 offset, u64 index. */
     bool has_all_cuts;

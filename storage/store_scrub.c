@@ -28,24 +28,38 @@ static void submit(struct store *store, struct disk_op op)
 
 /* ---- one file ------------------------------------------------------------------------------------- */
 
+static struct hint_source source_of(const struct store *store)
+{
+    return (struct hint_source){.cluster_id = store->config.cluster_id,
+                                .shard = store->config.shard,
+                                .file = &store->scrub.file};
+}
+
+static void digest_entry(void *context, const struct hint_entry *entry)
+{
+    struct store_scrub *scrub = context;
+    scrub->file_digest = hint_digest(scrub->file_digest, entry);
+}
+
 static void file_begin(struct store *store, const struct log_file *file)
 {
     struct store_scrub *scrub = &store->scrub;
-    const struct hint_source source = {
-        .cluster_id = store->config.cluster_id,
-        .shard = store->config.shard,
-        .file = file,
-    };
     scrub->file = *file;
     scrub->offset = 0;
     scrub->state = SCRUB_FILE;
-    hint_build_open(&scrub->build, &source);
+    scrub->reader = (struct hint_reader){.file = -1};
+
+    const struct hint_source source = source_of(store);
+    hint_build_stream_open(&scrub->stream, &source, digest_entry, scrub);
+    scrub->stream.is_optimistic = true;
     store_file_acquire(store, file->number);
 }
 
 static void file_end(struct store *store)
 {
     struct store_scrub *scrub = &store->scrub;
+    hint_build_stream_close(&scrub->stream);
+    hint_reader_close(&scrub->reader);
     hint_build_close(&scrub->build);
     buf_close(&scrub->piece);
     store_file_release(store, scrub->file.number);
@@ -57,7 +71,8 @@ static void piece_read(struct store *store, disk_file handle, uint64_t end, uint
 {
     struct store_scrub *scrub = &store->scrub;
     const uint64_t left = end - scrub->offset;
-    const uint64_t size = left < PIECE_SIZE ? left : PIECE_SIZE;
+    const uint64_t size_max = scrub->state == SCRUB_HINT ? HINT_PIECE_SIZE : PIECE_SIZE;
+    const uint64_t size = left < size_max ? left : size_max;
     const uint64_t ms = size * 1000 / store->config.scrub_rate;
     scrub->piece.size = 0;
     scrub->next_ms = now_ms + (ms > 0 ? ms : 1);
@@ -79,6 +94,15 @@ static void file_damaged(struct store *store, uint64_t offset)
     file_end(store);
 }
 
+static void rebuild_begin(struct store *store)
+{
+    struct store_scrub *scrub = &store->scrub;
+    const struct hint_source source = source_of(store);
+    scrub->state = SCRUB_REBUILD;
+    scrub->offset = 0;
+    hint_build_open(&scrub->build, &source);
+}
+
 static void file_taken(struct store *store)
 {
     struct store_scrub *scrub = &store->scrub;
@@ -86,15 +110,21 @@ static void file_taken(struct store *store)
         file_damaged(store, scrub->offset);
         return;
     }
-    scrub->offset += scrub->piece.size;
-    enum err err = hint_build_feed(&scrub->build, buf_slice(&scrub->piece));
-    if (err == OK && scrub->offset == scrub->file.used) {
-        err = hint_build_finish(&scrub->build);
-        scrub->state = SCRUB_HINT;
-        scrub->offset = 0;
-        hint_name(scrub->name, store->config.folder, scrub->file.number);
+    if (scrub->offset == 0) scrub->file_digest = 0;
+    const enum err err = hint_build_stream_feed(&scrub->stream, buf_slice(&scrub->piece));
+    scrub->offset = scrub->stream.offset;
+    if (err == ERR_MORE) return;
+    if (err != OK) {
+        file_damaged(store, scrub->stream.build.offset);
+        return;
     }
-    if (err != OK) file_damaged(store, scrub->build.offset);
+
+    scrub->state = SCRUB_HINT;
+    scrub->offset = 0;
+    scrub->hint_digest = 0;
+    scrub->hint_size = file_catalog_find(&store->catalog, scrub->file.number)->hint_size;
+    hint_name(scrub->name, store->config.folder, scrub->file.number);
+    if (scrub->hint_size == 0) rebuild_begin(store);
 }
 
 static void hint_write(struct store *store)
@@ -109,18 +139,55 @@ static void hint_write(struct store *store)
                                    .data = buf_slice(&scrub->build.hint.bytes)});
 }
 
-/* The hint must be what the file makes it, byte by byte. */
+static void rebuild_taken(struct store *store)
+{
+    struct store_scrub *scrub = &store->scrub;
+    enum err err = scrub->op.result;
+    scrub->offset += scrub->piece.size;
+    if (err == OK) err = hint_build_feed(&scrub->build, buf_slice(&scrub->piece));
+    if (err == OK && scrub->offset < scrub->file.used) return;
+    if (err == OK) err = hint_build_finish(&scrub->build);
+    if (err == OK) {
+        hint_write(store);
+    } else {
+        file_damaged(store, scrub->build.offset);
+    }
+}
+
+/* Adds the entries of a piece of the hint to its digest. Returns the final result of hint_reader_next(). */
+static enum err digest_piece(struct store *store)
+{
+    struct store_scrub *scrub = &store->scrub;
+    const struct slice piece = buf_slice(&scrub->piece);
+    enum err err = OK;
+    if (scrub->offset == 0) {
+        const struct hint_segment segment = hint_build_segment(store->config.cluster_id,
+                                                               &scrub->file);
+        err = hint_reader_begin(&scrub->reader, &segment, scrub->hint_size, piece);
+    } else {
+        hint_reader_feed(&scrub->reader, piece);
+    }
+
+    while (err == OK) {
+        struct hint_entry entry;
+        err = hint_reader_next(&scrub->reader, &entry);
+        if (err == OK) scrub->hint_digest = hint_digest(scrub->hint_digest, &entry);
+    }
+    return err;
+}
+
+/* The hint must be readable, and have exactly the entries of the file. */
 static void hint_taken(struct store *store)
 {
     struct store_scrub *scrub = &store->scrub;
-    const struct buf *hint = &scrub->build.hint.bytes;
-    const struct slice expected = slice_of(hint->data + scrub->offset, scrub->piece.size);
-    if (scrub->op.result != OK || !slice_equal(buf_slice(&scrub->piece), expected)) {
-        hint_write(store);
-        return;
+    const enum err err = scrub->op.result == OK ? digest_piece(store) : ERR_IO;
+    if (err == ERR_AGAIN) {
+        scrub->offset = scrub->reader.offset;
+    } else if (err == ERR_NOT_FOUND && scrub->hint_digest == scrub->file_digest) {
+        file_end(store);
+    } else {
+        rebuild_begin(store);
     }
-    scrub->offset += scrub->piece.size;
-    if (scrub->offset == hint->size) file_end(store);
 }
 
 static void hint_written(struct store *store)
@@ -174,6 +241,7 @@ static NOINLINE void result(struct store *store)
     switch (scrub->state) {
     case SCRUB_FILE: file_taken(store); return;
     case SCRUB_HINT: hint_taken(store); return;
+    case SCRUB_REBUILD: rebuild_taken(store); return;
     case SCRUB_WRITE: hint_written(store); return;
     case SCRUB_IDLE: break;
     }
@@ -212,7 +280,7 @@ static NOINLINE void read_next(struct store *store, uint64_t now_ms)
     struct store_scrub *scrub = &store->scrub;
     if (scrub->state == SCRUB_IDLE && !choose(store, now_ms)) return;
     if (scrub->state == SCRUB_HINT) {
-        piece_read(store, -1, scrub->build.hint.bytes.size, now_ms);
+        piece_read(store, -1, scrub->hint_size, now_ms);
         return;
     }
     disk_file handle = -1;

@@ -2,7 +2,9 @@
  *
  * Bits rot where nobody looks; found late, they meet a second failure. Every group, record and effect of a
  * segment or table is verified as when it was received, and its hint is compared with what the file says: a bad
- * hint is written anew, a bad file is noted as damaged (damage.h) and then repaired. Part of store_inner.h. */
+ * hint is written anew, a bad file is noted as damaged (damage.h) and then repaired. Part of store_inner.h.
+ *
+ * The comparison uses digests, so it takes the memory of one group, whatever the size of the file. */
 #ifndef KV_STORAGE_STORE_SCRUB_H
 #define KV_STORAGE_STORE_SCRUB_H
 
@@ -15,10 +17,11 @@
 struct store;
 
 enum scrub_state {
-    SCRUB_IDLE, /* between two files */
-    SCRUB_FILE, /* its bytes are read */
-    SCRUB_HINT, /* those of its hint */
-    SCRUB_WRITE /* a hint is written anew */
+    SCRUB_IDLE,    /* between two files */
+    SCRUB_FILE,    /* its bytes are read */
+    SCRUB_HINT,    /* those of its hint */
+    SCRUB_REBUILD, /* The hint is bad, so the file is read again to build it. */
+    SCRUB_WRITE    /* a hint is written anew */
 };
 
 struct store_scrub {
@@ -28,7 +31,11 @@ struct store_scrub {
     struct disk_op op;
     char name[HINT_NAME_SIZE];
     struct log_file file;
-    struct hint_build build;
+    struct hint_build_stream stream;   /* For SCRUB_FILE. */
+    struct hint_reader reader;         /* For SCRUB_HINT. */
+    struct hint_build build;           /* For SCRUB_REBUILD and SCRUB_WRITE. */
+    uint64_t file_digest, hint_digest; /* hint_digest() of the entries in each. */
+    uint64_t hint_size;
     struct buf piece;
     uint64_t offset;   /* of the next piece, in the file or the hint */
     uint32_t number;   /* files up to this one were looked at in this pass */
