@@ -26,7 +26,9 @@ struct store_growth *store_growth(struct store *store, const struct log_segment 
     store->growth_count++;
     *growth = (struct store_growth){.number = file->number, .stamp_ms = store->stamp_ms};
     hint_init(&growth->hint, file->file_id);
-    hint_expect(&growth->hint, segment->size);
+    /* See store_limit_segments(). */
+    const uint64_t size_max = store->config.segment_size;
+    hint_expect(&growth->hint, segment->size < size_max ? segment->size : size_max);
     return growth;
 }
 

@@ -34,6 +34,19 @@ bool store_seal_early(struct store *store)
     return true;
 }
 
+void store_limit_segments(struct store *store, uint64_t size)
+{
+    const struct log_segment *active = store->log.active;
+    if (size < 4 * SEGMENT_BLOCK_SIZE) return;
+    const bool is_lower = size < store->config.segment_size;
+    if (is_lower) store->config.segment_size = store->log.config.segment_size = size;
+
+    /* The hint of the active segment may have reserved memory for the former size. */
+    if (is_lower ||
+        (active != NULL && active->file.used > size && active->file.used < active->size))
+        (void)store_seal_early(store); /* A full disk needs the rest of the segment. */
+}
+
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps)
 {
     for (; steps > 0 && position->space < SPACE_COUNT; steps--) {

@@ -36,6 +36,9 @@ uint64_t store_hint_backlog_size(const struct store *store);
 /* Replaces store_config.tail_size. @buffer_size bounds the undo maps, and the deletes of one compaction.
  * Call between event loop iterations. */
 void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t buffer_size);
+/* Lowers store_config.segment_size to @size, and ends segments at that size even if they were created larger. The size
+ * never rises, because the reserve for a full disk would be too small. Call it periodically. */
+void store_limit_segments(struct store *store, uint64_t size);
 /* Ends the active segment, so that the next snapshot includes what is applied now. False: try again later. */
 bool store_seal_early(struct store *store);
 /* Runs @steps of keydir_defrag(). False: the pass is complete. */

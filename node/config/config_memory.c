@@ -59,6 +59,8 @@ void config_refit_memory(struct config *config, uint64_t limit)
         uint64_t *field = field_at(config, offsets[i]);
         if (*field == *field_at(before, offsets[i])) *field = *field_at(after, offsets[i]);
     }
+    if (!config->is_given[config_find(slice_text("segment-size"))])
+        lower(&config->segment_size, after->segment_size);
     config->memory_size = limit;
     mem_free(before);
 }

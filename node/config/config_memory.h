@@ -11,7 +11,8 @@
 
 /* Sets config.memory_size, and lowers the defaults to suit it. Call before setting options. */
 void config_fit_memory(struct config *config, uint64_t limit);
-/* The limit has changed while the node runs: adapts the options that still have their defaults, except segment-size. */
+/* The limit has changed while the node runs: adapts the options that still have their defaults. A segment-size is
+ * only ever lowered (store_limit_segments()). */
 void config_refit_memory(struct config *config, uint64_t limit);
 /* The default of max-value for config.memory_size. */
 uint64_t config_default_max_value(const struct config *config);

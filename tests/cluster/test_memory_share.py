@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Relative values of memory-limit, on a real node in a cgroup."""
+"""Relative values of memory-limit, and its changes, on a real node."""
 
 import os
 import re
@@ -7,6 +7,7 @@ import unittest
 
 import harness
 from cgroup import limited_cluster
+from sharding import ShardedCluster
 
 MIB = 1 << 20
 
@@ -34,6 +35,29 @@ class MemoryShare(unittest.TestCase):
         ram = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
         with harness.Cluster(1, memory_limit="30%") as cluster:
             self.assertIn(limit_of(cluster.nodes[0]), range(256 * MIB, ram * 30 // 100 + 1))
+
+
+class LoweredLimit(unittest.TestCase):
+    def capacity(self, initial):
+        """The index limit of each of three shards, after memory-limit was set to 128 MiB."""
+        with ShardedCluster(1, shards=3, memory_limit=initial, segment_size=None) as cluster:
+            (node,) = cluster.nodes
+            node.call("CONFIG", "SET", "memory-limit", "128mb")
+
+            def limits():
+                sizes = []
+                for shard in range(3):
+                    with cluster.route(shard) as client:
+                        sizes.append(int(re.search(rb"\nmax_memory_index:(\d+)", client.call("INFO", "everything"))[1]))
+                return len(set(sizes)) == 1 and sizes[0] < 128 * MIB and sizes
+            sizes = harness.wait_until("the limit applies to all shards", limits, 60)
+            with node.client(60) as client:
+                for first in range(0, 20_000, 100):
+                    self.assertEqual(client.pipeline([("SET", f"{first + n:01000}", 1) for n in range(100)]), ["OK"] * 100)
+            return sizes
+
+    def test_a_limit_that_is_set_online_holds_as_many_keys(self):
+        self.assertEqual(self.capacity("4gb"), self.capacity("128mb"))
 
 
 if __name__ == "__main__":

@@ -86,19 +86,5 @@ class ExpiredKeys(Case):
             self.assertEqual(reply, "OK")
 
 
-class LoweredLimit(Case):
-    def test_a_limit_that_is_set_online_holds_as_many_keys(self):
-        replies = []
-        for initial in "128mb", "4gb":
-            _, client = self.single(memory_limit=initial, segment_size=None)
-            client.call("CONFIG", "SET", "memory-limit", "128mb")
-            wait_until("the limit applies", lambda client=client: int(info(client, "everything")["max_memory_index"]) < 128 << 20, PATIENCE)
-            replies.append({str(reply) for first in range(0, 20_000, 100)
-                            for reply in client.pipeline([("SET", f"{first + n:01000}", 1) for n in range(100)])})
-        self.assertEqual(replies[0], {"OK"})
-        with expected_failure("OOM"):
-            self.assertEqual(replies[1], {"OK"})
-
-
 if __name__ == "__main__":
     harness.main()

@@ -266,6 +266,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
         shard->intents.databases == 0 && view_newest_batch(shard) <= shard->batches.retired_number)
         memory_forget_promises(memory);
     memory->reply_extra_size = config_reply_extra(shard->config, memory_index_size(shard));
+    store_limit_segments(shard->store, shard->config->segment_size);
     store_limit_buffers(shard->store, memory_tail_size(shard->config),
                         config_shard_buffer_limit(shard->config, UINT64_MAX));
     if (shard->machine != NULL &&

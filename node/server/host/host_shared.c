@@ -1,6 +1,7 @@
 #include "node/server/host/host_shared.h"
 
 #include "node/config/config_memory.h"
+#include "node/config/config_shards.h"
 #include "node/server/host/host_parallel.h"
 #include "node/server/host/host_process.h"
 
@@ -37,6 +38,7 @@ void host_shared_report(struct host_shared *shared, struct host_usage *usage, st
 
 void host_shared_publish_limits(struct host_shared *shared, const struct config *config)
 {
+    shared->segment_size = config_shard_segment_size(config);
     shared->memory_size = config->memory_size;
     shared->heap_size_max = config->heap_size_max;
 }
@@ -44,6 +46,10 @@ void host_shared_publish_limits(struct host_shared *shared, const struct config 
 void host_shared_adopt_limits(const struct host_shared *shared, struct config *config)
 {
     const uint64_t memory_size = shared->memory_size;
-    if (memory_size != config->memory_size) config_refit_memory(config, memory_size);
+    if (memory_size != config->memory_size) {
+        const uint64_t segment_size = shared->segment_size;
+        config_refit_memory(config, memory_size);
+        if (segment_size < config->segment_size) config->segment_size = segment_size;
+    }
     config->heap_size_max = shared->heap_size_max;
 }

@@ -26,6 +26,7 @@ struct host_shared {
     /* Written by the main thread. */
     _Atomic uint32_t other_count; /* Cores other than core 0. */
     _Atomic uint64_t memory_size, heap_size_max;
+    _Atomic uint64_t segment_size; /* config_shard_segment_size() */
 
     _Atomic uint64_t index_size, file_count; /* The sums of struct host_usage. */
     _Atomic uint64_t reserve_claim_ms;       /* See struct host_disk. */
