@@ -38,7 +38,7 @@ enum disk_lane {
 enum disk_op_kind {
     DISK_WRITE, /* Writes @data at @offset of @file, then syncs it (fdatasync) if @sync. */
     /* Both sync bit by bit when there is much to write. */
-    DISK_CREATE, /* Makes @name with @size preallocated, never pre-zeroed bytes and @data at its start:
+    DISK_CREATE,  /* Makes @name with @size preallocated bytes and @data at its start:
                    * written beside it, synced, renamed into place, folder synced. @file receives the
                    * handle. ERR_EXISTS when the name is taken; on any error nothing of it remains. */
     DISK_REPLACE, /* @name becomes @data in one step: write new, sync, rename, sync of the folder. */
@@ -70,7 +70,8 @@ struct disk_op {
     uint64_t size;
     struct slice data;
     /* An optional hint for a synced write in the log's lane; 0 means no hint. All bytes before @data are durable, and
-     * this many bytes after @data are zeros that later writes will overwrite. The disk may write those zeros now. */
+     * this many bytes after @data are zeros that later writes will overwrite. The disk may write those zeros now.
+     * For DISK_CREATE, it marks the log's next file, and the disk may write them until that file is changed. */
     uint64_t unused;
     void *into;
     enum err result;     /* Valid when done is called; NOSPACE: try later. And so is: */
@@ -79,17 +80,25 @@ struct disk_op {
     uint64_t sync_us;
     void (*done)(struct disk_op *op); /* Only records; on the loop's thread, between turns. */
     void *owner;                      /* The submitter's. */
-    struct disk_op *next;             /* The disk's while the operation is under way, */
-    uint64_t zeros;                   /* and so is this: how many of @unused it writes. */
-    /* NULL, except from a wrapper (encrypted_disk.h). The disk calls it once, on the lane's thread, when the operation
+    struct disk_op *next;             /* The disk's while the operation is under way. */
+    /* NULL, except from the host or encrypted_disk.h. The disk calls it once, on the lane's thread, when the operation
      * begins. It may change @offset, @size and @data. False: the operation is complete, and @result is set. */
     bool (*prepare)(struct disk_op *op);
+};
+
+/* The state of the node's I/O scheduler. */
+struct disk_stats {
+    _Atomic uint64_t queued_count; /* Reads that have not begun. */
+    _Atomic uint64_t window;       /* Small reads that may be outstanding. */
+    _Atomic uint64_t baseline_us;  /* The latency of a small read without a queue. */
+    _Atomic uint64_t paused_us;    /* All pauses of background I/O so far. */
 };
 
 struct disk {
     void *context;
     const char *io; /* Display name of the method for small log writes; NULL: there is no kernel. */
-    const struct keyring *keyring; /* NULL: the files are not encrypted. */
+    const struct keyring *keyring;  /* NULL: the files are not encrypted. */
+    const struct disk_stats *stats; /* NULL: there is no scheduler. */
 
     /* @writable: also for write. The file must exist: ERR_NOT_FOUND otherwise. */
     enum err (*open)(void *context, const char *name, bool writable, disk_file *file);
@@ -99,7 +108,6 @@ struct disk {
     enum err (*read)(void *context, disk_file file, uint64_t offset, void *data, uint64_t size);
     /* The same if it need not wait for the disk, because the bytes are cached: else ERR_AGAIN. */
     enum err (*read_now)(void *context, disk_file file, uint64_t offset, void *data, uint64_t size);
-    /* These bytes are likely to be asked of read_now soon. Only a hint, which never waits. May be NULL. */
     void (*warm)(void *context, disk_file file, uint64_t offset, uint64_t size);
     /* As read, but what the disk itself holds and not what a cache says: after a failed sync they
      * differ. Where a file system cannot do that, as near as it gets. */
@@ -129,6 +137,8 @@ struct disk {
     void (*share)(void *context, void (*work)(void *part), void *const *parts, uint32_t count);
 
     void (*submit)(void *context, struct disk_op *op);
+    /* True if @op, a pending read of DISK_LANE_READ, still waits for its turn. NULL: reads begin in order. */
+    bool (*is_queued)(void *context, const struct disk_op *op);
     /* Returns after @op and, where its lane keeps an order, all before it are complete and their done was called. */
     void (*wait)(void *context, struct disk_op *op);
 };

@@ -407,11 +407,10 @@ static void wrapper_close(void *context, disk_file file)
     wrapper->inner.close(wrapper->inner.context, handle);
 }
 
-static void wrapper_warm(void *context, disk_file file, uint64_t offset, uint64_t size)
+static bool wrapper_is_queued(void *context, const struct disk_op *op)
 {
     const struct disk *inner = inner_of(context);
-    const struct open_file *open = slot_of(context, file); /* No lock, as in read_now(). */
-    inner->warm(inner->context, open->file.handle, ENCRYPTED_HEADER_SIZE + offset, size);
+    return inner->is_queued(inner->context, op->next);
 }
 
 static enum err wrapper_rename(void *context, const char *from, const char *to)
@@ -479,13 +478,13 @@ void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring)
         .context = wrapper,
         .io = wrapper->inner.io,
         .keyring = keyring,
+        .stats = wrapper->inner.stats,
         .cpu_count = wrapper->inner.cpu_count,
         .open = wrapper_open,
         .close = wrapper_close,
         .size = wrapper_size,
         .read = wrapper_read,
         .read_now = wrapper_read_now,
-        .warm = wrapper->inner.warm != NULL ? wrapper_warm : NULL,
         .read_medium = wrapper_read_medium,
         .write_sync = wrapper_write_sync,
         .create = wrapper_create,
@@ -498,6 +497,7 @@ void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring)
         .capacity = wrapper->inner.capacity != NULL ? wrapper_capacity : NULL,
         .share = wrapper->inner.share != NULL ? wrapper_share : NULL,
         .submit = wrapper_submit,
+        .is_queued = wrapper->inner.is_queued != NULL ? wrapper_is_queued : NULL,
         .wait = wrapper_wait,
     };
 }

@@ -366,6 +366,7 @@ static COLD void spare_request(struct log *log)
         .name = log->spare_name,
         .size = size,
         .data = slice_of(log->spare_block, SEGMENT_BLOCK_SIZE),
+        .unused = size - SEGMENT_BLOCK_SIZE,
         .done = log_spare_done,
         .owner = log,
     };

@@ -2,8 +2,9 @@
 
 #include "storage/store_inner.h"
 
-#define CONCURRENT_READS 4u       /* Further reads wait in the lane, which elapsed_us excludes. */
+#define CONCURRENT_READS 4u       /* On a slow disk, further reads wait in the I/O scheduler. */
 #define REQUEST_SIZE (128u * KIB) /* A longer read counts as several. */
+#define QUEUE_CHECK_MS 100u
 #define SLOWEST_BYTES_PER_MS (4u * KIB)
 
 static uint64_t queue_depth(const struct store *store)
@@ -44,15 +45,22 @@ void store_probe_begin(struct store *store, uint64_t now_ms)
     store->config.disk->submit(store->config.disk->context, &probe->op);
 }
 
-/* Only the oldest read is timed, so that a long queue that makes progress does not count. */
+/* Only the oldest read is timed, so that a long queue that makes progress does not count. The I/O scheduler may serve
+ * thousands of other sessions before that read, but none before the probe. */
 static bool hangs(struct store *store, uint64_t now_ms)
 {
+    const struct disk *disk = store->config.disk;
     struct store_probe *probe = &store->probe;
     if (!list_empty(&store->reads)) {
         struct store_read *read = LIST_ITEM(store->reads.next, struct store_read, link);
         if (read->oldest_ms == 0) read->oldest_ms = probe->first_ms = now_ms;
-        return now_ms - read->oldest_ms >=
-               STORE_PROBE_HUNG_MS + read->op.size / SLOWEST_BYTES_PER_MS;
+        const uint64_t age_ms = now_ms - read->oldest_ms;
+        if (age_ms >= QUEUE_CHECK_MS && disk->is_queued != NULL &&
+            disk->is_queued(disk->context, &read->op)) {
+            read->oldest_ms = now_ms;
+        } else if (age_ms >= QUEUE_CHECK_MS) {
+            return age_ms >= STORE_PROBE_HUNG_MS + read->op.size / SLOWEST_BYTES_PER_MS;
+        }
     }
     return probe->is_pending && now_ms - probe->first_ms >= STORE_PROBE_HUNG_MS;
 }

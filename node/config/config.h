@@ -156,7 +156,7 @@ struct config {
     bool batch_sockets;
     uint64_t busy_poll_us;
     uint64_t handoff_count;
-    uint64_t map_size;   /* of data files that are read through memory; 0: none */
+    uint64_t map_size;   /* Obsolete. */
     uint64_t io_threads; /* 0: derived from the CPU count; 1: main thread only, as in Redis */
     enum config_log_format log_format;
     bool is_given[CONFIG_OPTIONS_MAX]; /* Indexed like the table. It may still equal the default. */

@@ -113,6 +113,7 @@ struct metrics_node {
     uint64_t port, time_us, time_s, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_io_threads, is_cpu_starved, is_polling;
     uint64_t input_size, output_size;
+    uint64_t disk_reads_queued, disk_read_window, disk_read_baseline_us, disk_paused_us;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
     uint64_t index_entries, clients;
     uint64_t memory_limit, index_unevictable;

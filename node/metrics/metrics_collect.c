@@ -152,6 +152,14 @@ static void collect_backups(const struct core *core, struct metrics_node *node)
         node->backups[kind] = backup_status_get(core, kind);
 }
 
+static void collect_scheduler(const struct disk_stats *stats, struct metrics_node *node)
+{
+    node->disk_reads_queued = stats->queued_count;
+    node->disk_read_window = stats->window;
+    node->disk_read_baseline_us = stats->baseline_us;
+    node->disk_paused_us = stats->paused_us;
+}
+
 static void collect_node(struct metrics *metrics)
 {
     struct core *core = metrics->core;
@@ -168,6 +176,7 @@ static void collect_node(struct metrics *metrics)
     commandstats_tick(core);
     node->is_cluster = metrics->session != NULL && metrics->session->mode == CLIENT_MODE_CLUSTER;
     node->disk_io = core->disk->io;
+    if (core->disk->stats != NULL) collect_scheduler(core->disk->stats, node);
     node->socket_io = core->net->is_batching ? "uring" : "calls";
     node->is_polling = core->net->may_poll && config->busy_poll_us > 0;
     node->polled_us = core->net->polled_us;

@@ -273,6 +273,7 @@ static const struct metric persistence[] = {
            .act = "Below 1.25 times `segment-size`, even deletes are rejected. Add disk space")},
     {TEXT(.info = "disk_io", NODE(disk_io),
           .help = "How log writes reach the kernel: always `thread` (a background thread).")},
+#include "node/metrics/metrics_scheduler.def"
     {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(is_disk_hung),
            .help = "1 while a log write has been pending for more than a second.",
            .act = "If 1, check the disk and competing I/O")},

@@ -197,15 +197,6 @@ WRAP_PREAD(pread64)
 WRAP_PREADV2(preadv2)
 WRAP_PREADV2(preadv64v2)
 
-/* No order could reach a read from a mapped file. A node that cannot learn what is cached maps none. */
-int mincore(void *start, size_t size, unsigned char *pages)
-{
-    NEXT(int, "mincore", void *, size_t, unsigned char *);
-    if (order == NULL) return next(start, size, pages);
-    errno = EPERM;
-    return -1;
-}
-
 ssize_t write(int file, const void *data, size_t size)
 {
     NEXT(ssize_t, "write", int, const void *, size_t);

@@ -84,7 +84,7 @@ def keys_in(shard, count, prefix="key"):
 
 
 def split_cluster():
-    return ShardedCluster(1, shards=SHARDS, split=[0], memory_limit=LIMIT, map_size=0, segment_size=None)
+    return ShardedCluster(1, shards=SHARDS, split=[0], memory_limit=LIMIT, segment_size=None)
 
 
 class Replies(unittest.TestCase):

@@ -112,13 +112,14 @@ class SlowReads(unittest.TestCase):
             node.start(environment=faults.environment).wait_serving()
             before = int(figures(node)["value_reads_background"])
             for key, value in values.items():
-                # Each read of the disk takes two seconds longer, and nothing counts as cached.
+                # The first pieces of the value take two seconds longer each, and nothing counts as cached.
                 faults.arm(faultio.READ, faultio.DELAY, 1, 2000)
                 with Bystander(node, "GET", "inline") as reader, Bystander(node, "INCR", "counter") as writer:
-                    begin = time.monotonic()
+                    begin, recovery = time.monotonic(), threading.Timer(3, faults.disarm)
+                    recovery.start()
                     self.assertEqual(value, node.call("GET", key, timeout=60))
                     took = time.monotonic() - begin
-                faults.disarm()
+                recovery.join()
                 self.assertGreaterEqual(took, 2.0)
                 for bystander in (reader, writer):
                     self.assertIsNone(bystander.error)
@@ -143,7 +144,7 @@ class SlowReads(unittest.TestCase):
             self.assertEqual(["OK", value, 2, 20_001, b"2", 20_001, [b"2", None, value + b"!"]], replies)
 
 
-class MappedValues(unittest.TestCase):
+class ValuesInFiles(unittest.TestCase):
     VALUES = {f"key:{number}": noise(3000, number) for number in range(300)}
 
     def fill(self, node):
@@ -161,28 +162,19 @@ class MappedValues(unittest.TestCase):
         with node.client(60) as client:
             self.assertEqual(list(self.VALUES.values()), client.pipeline([("GET", key) for key in self.VALUES]))
 
-    def is_mapped(self, node, path):
-        with open(f"/proc/{node.process.pid}/maps", encoding="utf-8") as file:
-            return os.path.realpath(path) in file.read()
+    def test_a_pipeline_gets_values_that_were_evicted(self):
+        with Cluster(1, segment_size="4mb", map_size="64gb") as cluster:  # The obsolete option is still accepted.
+            node = cluster.leader()
+            for path in self.fill(node):
+                with open(path, "rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            self.read_all(node)
 
-    def test_a_pipeline_gets_values_that_were_evicted_whatever_is_mapped(self):
-        for size in ("64gb", "0"):
-            with Cluster(1, segment_size="4mb", map_size=size) as cluster:
-                node = cluster.leader()
-                paths = self.fill(node)
-                for _ in range(2):
-                    for path in paths:
-                        with open(path, "rb") as file:
-                            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-                    self.read_all(node)
-                self.assertEqual(size != "0", self.is_mapped(node, paths[0]))
-
-    def test_a_file_that_is_cut_under_its_map_costs_its_values_and_not_the_node(self):
+    def test_a_truncated_file_costs_its_values_and_not_the_node(self):
         with Cluster(1, segment_size="256kb", max_value="64kb", scrub_rate="0") as cluster:
             node = cluster.leader()
             first = self.fill(node)[0]
-            self.read_all(node)
-            self.assertTrue(self.is_mapped(node, first))
+            self.assertEqual(self.VALUES["key:1"], node.call("GET", "key:1"))
             os.truncate(first, 4096)
             with self.assertRaises(ReplyError) as caught:
                 node.call("GET", "key:0")

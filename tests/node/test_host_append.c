@@ -182,17 +182,112 @@ TEST(host_append, no_zeros_go_ahead_of_large_groups_or_when_they_are_not_wanted)
     }
 }
 
+/* Bypasses the disk's interface to fill the spare with 'x', so that zeros show. */
+static disk_file create_spare(void)
+{
+    static uint8_t marks[FILE_SIZE - BLOCK];
+    struct disk_op op = {.kind = DISK_CREATE,
+                         .lane = DISK_LANE_BACKGROUND,
+                         .name = "spare",
+                         .size = FILE_SIZE,
+                         .data = slice_of(bytes, BLOCK),
+                         .unused = sizeof marks,
+                         .done = note_done};
+    disk->submit(disk->context, &op);
+    disk->wait(disk->context, &op);
+    EXPECT_EQ(op.result, OK);
+    memset(marks, 'x', sizeof marks);
+    EXPECT_EQ(pwrite(host.files.list[op.file].handle, marks, sizeof marks, BLOCK), sizeof marks);
+    return op.file;
+}
+
+static void await_zeros(void)
+{
+    if (host.spare.handle >= 0) disk->wait(disk->context, &host.spare.op);
+}
+
+static void fill_log(uint64_t end, uint64_t group_size)
+{
+    for (uint64_t at = 0; at < end; at += group_size) {
+        EXPECT_EQ(append(at, group_size, FILE_SIZE - at - group_size), OK);
+        await_zeros();
+    }
+}
+
+static void remove_spare(disk_file spare)
+{
+    EXPECT_EQ(disk->remove(disk->context, "spare"), OK);
+    disk->close(disk->context, spare);
+}
+
+TEST(host_spare, is_zeroed_as_the_log_fills_unless_groups_are_large)
+{
+    static const struct {
+        bool is_wanted;
+        uint64_t end, group_size;
+        uint8_t expected;
+    } cases[] = {{true, FILE_SIZE, 2 * BLOCK, 0},
+                 {true, FILE_SIZE / 8, BLOCK, 'x'},
+                 {true, FILE_SIZE, sizeof bytes, 'x'},
+                 {false, FILE_SIZE, 2 * BLOCK, 'x'}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        start(cases[i].is_wanted);
+        const disk_file spare = create_spare();
+        fill_log(cases[i].end, cases[i].group_size);
+        file = spare;
+        EXPECT_EQ(byte_at(BLOCK - 1), 'g');
+        EXPECT_EQ(byte_at(BLOCK), cases[i].expected);
+        EXPECT_EQ(byte_at(FILE_SIZE - 1), cases[i].expected);
+        EXPECT_EQ(disk->read(disk->context, file, FILE_SIZE, bytes, 1), ERR_CORRUPT);
+        remove_spare(spare);
+        stop();
+    }
+}
+
+TEST(host_spare, zeros_never_overwrite_a_group)
+{
+    start(true);
+    for (uint64_t round = 0; round < 32; round++) {
+        const uint64_t offset = BLOCK + round / 2 * sizeof bytes;
+        file = create_spare();
+        host_spare_advance(&host.spare, BLOCK, BLOCK);
+        EXPECT_TRUE(host.spare.handle >= 0);
+        if (round % 2 == 1) {
+            disk->close(disk->context, file);
+            EXPECT_EQ(disk->open(disk->context, "spare", true, &file), OK);
+        }
+        EXPECT_EQ(append(offset, BLOCK, 0), OK);
+        await_zeros();
+        EXPECT_EQ(byte_at(offset), 'g');
+        remove_spare(file);
+    }
+    stop();
+}
+
+TEST(host_spare, a_failed_write_of_zeros_fails_the_log)
+{
+    start(true);
+    const disk_file spare = create_spare();
+    const int read_only = openat(host.folder, "spare", O_RDONLY);
+    EXPECT_TRUE(dup2(read_only, host.files.list[spare].handle) >= 0);
+    EXPECT_EQ(close(read_only), 0);
+    host_spare_advance(&host.spare, BLOCK, BLOCK);
+    await_zeros();
+    EXPECT_EQ(append(0, BLOCK, 0), ERR_IO);
+    remove_spare(spare);
+    stop();
+}
+
 /* In a child. Its exit code is 0 if it gets along without io_uring. */
 static int start_filtered(uint32_t verdict)
 {
     struct sock_filter steps[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_mincore, 1, 0),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_uring_setup, 0, 1),
         BPF_STMT(BPF_RET | BPF_K, verdict),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     };
-    const struct sock_fprog filter = {.len = 5, .filter = steps};
+    const struct sock_fprog filter = {.len = 4, .filter = steps};
     /* Before the filter: libuv 1.50 itself sets up an io_uring here, which nothing can turn off. */
     if (uv_loop_init(&loop) != 0) return 3;
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return 1;
@@ -200,8 +295,6 @@ static int start_filtered(uint32_t verdict)
     if (host_ring_create(2) != NULL) return 4;
     if (errno != EPERM) return 5;
     if (host_disk_start(&host, &loop, true) != OK) return 6;
-    host_maps_allow(&host.maps, &loop, MIB);
-    if (verdict == SECCOMP_RET_KILL_PROCESS && host.maps.size_max != 0) return 8;
     return strcmp(disk->io, "thread") == 0 ? 0 : 7;
 }
 

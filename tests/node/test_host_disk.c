@@ -532,41 +532,6 @@ TEST(host_disk, submitted_read_fills_or_says_that_the_file_ends_before)
     wipe(fixture.path);
 }
 
-static sem_t held_reads;
-
-/* The first read of all goes on only when the test says so. */
-static enum err run_held(void *context, struct disk_op *op)
-{
-    if (op == context) (void)sem_wait(&held_reads);
-    return OK;
-}
-
-TEST(host_disk, read_that_hangs_delays_no_other_and_threads_come_on_demand)
-{
-    uv_loop_t loop;
-    struct host_lanes lanes;
-    struct disk_op ops[20];
-    const struct host_lane *lane = &lanes.list[DISK_LANE_READ];
-    EXPECT_EQ(sem_init(&held_reads, 0, 0), 0);
-    EXPECT_EQ(uv_loop_init(&loop), 0);
-    EXPECT_TRUE(host_lanes_start(&lanes, &loop, run_held, &ops[0]));
-    done_count = 0;
-    for (uint32_t i = 0; i < 20; i++) {
-        ops[i] = (struct disk_op){.kind = DISK_READ, .lane = DISK_LANE_READ, .done = note_done};
-        host_lanes_submit(&lanes, &ops[i]);
-        EXPECT_EQ(lane->thread_count, i < HOST_LANE_READERS ? i + 1 : HOST_LANE_READERS);
-    }
-    host_lanes_wait(&lanes, &ops[19]);
-    while (done_count < 19) (void)uv_run(&loop, UV_RUN_ONCE);
-    EXPECT_EQ(sem_post(&held_reads), 0);
-    host_lanes_wait(&lanes, &ops[0]);
-    EXPECT_EQ(done_count, 20);
-    EXPECT_TRUE(done_order[19] == &ops[0]);
-    host_lanes_stop(&lanes);
-    (void)uv_run(&loop, UV_RUN_DEFAULT);
-    EXPECT_EQ(uv_loop_close(&loop), 0);
-}
-
 TEST(host_disk, submitted_remove_takes_the_name_and_leaves_open_files_alone)
 {
     struct fixture fixture;

@@ -48,7 +48,8 @@ static void stop(struct fixture *f)
     char name[16];
     for (int i = 0; i < COUNT; i++) {
         name_of(i, name);
-        if (f->list[i] >= 0) host_files_close(&f->files, f->list[i]);
+        bool is_unlinked = false;
+        if (f->list[i] >= 0) (void)close(host_files_detach(&f->files, f->list[i], &is_unlinked));
         (void)unlinkat(f->files.folder, name, 0);
     }
     EXPECT_EQ(f->files.open_count, 0);
@@ -131,6 +132,21 @@ TEST(host_files, few_are_open_and_all_can_be_used)
         quick++;
     }
     EXPECT_TRUE(quick > 0 && quick <= OPEN_MAX);
+    stop(&f);
+}
+
+TEST(host_files, only_sequential_misses_are_read_ahead)
+{
+    static const uint64_t steps[][2] = {
+        {1000000, 300}, {40960, 300},    {45056, 8192},    {46000, 300},     {53248, 16384},
+        {69632, 32768}, {102400, 65536}, {167936, 131072}, {299008, 131072}, {900000, 300}};
+    struct fixture f;
+    enum err err;
+    start(&f);
+    EXPECT_TRUE(host_files_acquire(&f.files, f.list[0], false, &err) >= 0);
+    for (size_t i = 0; i < sizeof steps / sizeof steps[0]; i++)
+        EXPECT_EQ(host_files_plan_read(&f.files, f.list[0], steps[i][0], 300), steps[i][1]);
+    host_files_release(&f.files, f.list[0]);
     stop(&f);
 }
 

@@ -520,7 +520,8 @@ static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
         op->result = read_op(disk, op);
     } else if (is_pending) {
         const struct change change = change_of_op(disk, op);
-        if (op->unused > 0 && !disk->is_spoiled) check_unused(change.file, op);
+        if (op->kind == DISK_WRITE && op->unused > 0 && !disk->is_spoiled)
+            check_unused(change.file, op);
         op->result = change_run(disk, &change, true, &made);
     }
     if (op->kind == DISK_CREATE) {

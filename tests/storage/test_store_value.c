@@ -1,6 +1,7 @@
 /* Tests of storage/store_value.c: values at once or in the background, and what a disk that lies does to them. */
 #include "tests/storage/store_model.h"
 
+#include "storage/store_probe.h"
 #include "storage/store_value.h"
 
 static struct model model; /* too big for the stack */
@@ -161,6 +162,42 @@ TEST(store_value, damage_is_found_in_the_background_too)
     store_read_close(&read);
     model.disk.read_error[0] = 0;
     end(value);
+}
+
+static bool is_always_queued(void *context, const struct disk_op *op)
+{
+    (void)context;
+    return !op->is_probe;
+}
+
+static bool fails_within(uint64_t first_ms, uint64_t end_ms)
+{
+    bool has_failed = false;
+    for (uint64_t now_ms = first_ms; now_ms < end_ms; now_ms += 500)
+        has_failed |= store_probe_poll(model.store, now_ms).has_failed;
+    return has_failed;
+}
+
+TEST(store_value, a_read_hangs_only_after_it_has_left_the_queue)
+{
+    uint8_t *value;
+    struct store_read read = {0};
+    const struct keydir_entry *entry = begin(3000, false, &value);
+    model.disk.disk.is_queued = is_always_queued;
+    store_read_begin(model.store, entry, (struct disk_flow){0}, &read);
+    EXPECT_FALSE(fails_within(1000, 20000));
+
+    model.disk.disk.is_queued = NULL;
+    EXPECT_FALSE(fails_within(20000, 22000));
+    EXPECT_TRUE(fails_within(22000, 24000));
+
+    /* The probe finds a queue that does not move. */
+    model.disk.disk.is_queued = is_always_queued;
+    store_probe_begin(model.store, 24000);
+    EXPECT_FALSE(fails_within(24000, 26000));
+    EXPECT_TRUE(fails_within(26000, 28000));
+    end(value);
+    store_read_close(&read);
 }
 
 TEST(store_value, closing_waits_for_what_is_being_read)

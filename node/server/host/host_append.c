@@ -1,9 +1,11 @@
 #include "node/server/host/host_append.h"
 
+#include <fcntl.h>
 #include <sys/vfs.h>
 
 #include <linux/magic.h>
 
+#include "node/server/host/host_congestion.h"
 #include "storage/base/check.h"
 
 bool host_append_should_prezero(int folder)
@@ -13,22 +15,26 @@ bool host_append_should_prezero(int folder)
     return status.f_type == EXT4_SUPER_MAGIC || status.f_type == XFS_SUPER_MAGIC;
 }
 
-struct slice host_append_zero(const struct disk_op *op)
+struct slice host_append_zeros(uint64_t size)
 {
-    static uint8_t zeros[HOST_APPEND_ZEROS_SIZE]; /* Never written, so it takes no memory. */
-    CHECK(op->zeros <= sizeof zeros);
-    CHECK(op->zeros <= op->unused);
-    return slice_of(zeros, op->zeros);
+    static uint8_t zeros[HOST_CONGESTION_PIECE_SIZE]; /* Never written, so it takes no memory. */
+    CHECK(size <= sizeof zeros);
+    return slice_of(zeros, size);
+}
+
+void host_append_evict_zeros(int handle, uint64_t offset, uint64_t size)
+{
+    (void)posix_fadvise(handle, (off_t)offset, (off_t)size, POSIX_FADV_DONTNEED); /* Best effort. */
 }
 
 /* A wrong guess about earlier writes only costs time. */
-uint64_t host_append_plan(struct host_append *append, const struct disk_op *op)
+uint64_t host_append_plan(struct host_append *append, const struct disk_op *op, uint64_t zeros_end)
 {
     if (!append->is_prewriting || op->unused == 0) return 0;
     CHECK(op->kind == DISK_WRITE);
     CHECK(op->sync);
     const uint64_t end = op->offset + op->data.size;
-    if (op->offset != append->next_offset) append->zeros_end = 0; /* a different file */
+    if (op->offset != append->next_offset) append->zeros_end = zeros_end; /* a different file */
     append->next_offset = end;
     append->mean_size = (7 * append->mean_size + op->data.size) / 8;
     if (end < append->zeros_end || append->mean_size > HOST_APPEND_MEAN_SIZE) return 0;

@@ -6,7 +6,7 @@
  * zeros, in the same operation and fsync. The zeros never extend beyond the range that the submitter declares
  * `unused`.
  *
- * All functions except host_append_zero() run on the main thread. */
+ * This serves the part of a segment that host_spare.h has not zeroed, such as the first one after a start. */
 #ifndef KV_SERVER_HOST_HOST_APPEND_H
 #define KV_SERVER_HOST_HOST_APPEND_H
 
@@ -20,17 +20,20 @@
 
 struct host_append {
     bool is_prewriting;
-    uint64_t mean_size;   /* moving average of the group size; the newest has weight 1/8 */
-    uint64_t next_offset; /* end of the last group */
-    uint64_t zeros_end;   /* end of the zeros in the last group's file */
+    _Atomic uint64_t mean_size; /* moving average of the group size; the newest has weight 1/8 */
+    uint64_t next_offset;       /* end of the last group */
+    uint64_t zeros_end;         /* end of the zeros in the last group's file */
 };
 
 /* True if prewriting helps on the file system of @folder. It does not help where every write goes to new blocks. */
 bool host_append_should_prezero(int folder);
 void host_append_init(struct host_append *append, bool is_prewriting);
-/* Returns how many zeros to write with @op, the next operation of the log. */
-uint64_t host_append_plan(struct host_append *append, const struct disk_op *op);
-/* Returns the zeros that op->zeros requests. */
-struct slice host_append_zero(const struct disk_op *op);
+/* Returns how many zeros to write with @op, on the log's thread. @zeros_end is the result of host_spare_claim(). */
+uint64_t host_append_plan(struct host_append *append, const struct disk_op *op, uint64_t zeros_end);
+/* Returns @size zeros, at most HOST_CONGESTION_PIECE_SIZE. */
+struct slice host_append_zeros(uint64_t size);
+/* Drops written zeros from the page cache, which holds them in large folios. Each group would dirty a whole folio, and
+ * some file systems would write all of it, acknowledged groups included. */
+void host_append_evict_zeros(int handle, uint64_t offset, uint64_t size);
 
 #endif

@@ -315,14 +315,8 @@ enum err host_core_open_disk(struct host_core *host, char *message, int *exit_co
     if (err != OK) return err;
     divide_resources(host);
     disk->shared_claim_ms = &shared->reserve_claim_ms;
-    if (host->net.shard == 0) {
-        host_maps_allow(&disk->maps, &host->loop, host->config->map_size);
-        shared->map_size_max = disk->maps.size_max;
-        shared->keyring = disk->disk.keyring;
-    } else {
-        disk->maps.loop = &host->loop;
-        disk->maps.size_max = shared->map_size_max;
-    }
+    if (host->net.shard == 0) shared->keyring = disk->disk.keyring;
+    if (host->config->replica_stack_size > 0) host_scheduler_limit_threads();
     if (host_disk_start(disk, &host->loop, host->config->prezero) == OK) return OK;
     *exit_code = EXIT_BAD_CONFIG;
     const int code = errno;

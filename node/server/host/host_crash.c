@@ -223,8 +223,7 @@ static void report_signal(const struct fatal_signal *fatal_signal, const siginfo
 {
     char cause[128];
     const enum host_verdict verdict = host_watchdog_verdict();
-    /* host_maps.c raises SIGBUS again if another process has sent it. */
-    const bool is_own = info->si_code > 0 || (info->si_pid == getpid() && info->si_signo != SIGBUS);
+    const bool is_own = info->si_code > 0 || info->si_pid == getpid();
     const char *origin = is_own ? "" : " from another process";
     if (verdict == HOST_VERDICT_BLOCKED) origin = " from the watchdog, for a blocked thread";
     if (verdict == HOST_VERDICT_SPINNING) origin = " from the watchdog, for an endless loop";

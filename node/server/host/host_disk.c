@@ -19,6 +19,7 @@
 #include "node/server/host/host_read.h"
 #include "node/server/host/host_reclaim.h"
 #include "node/server/host/host_tsan.h"
+#include "node/server/host/host_write.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/reserve.h"
@@ -46,19 +47,6 @@ static void check_name(const char *name)
 
 /* ---- single steps --------------------------------------------------------------------------------------- */
 
-static enum err write_all(int file, uint64_t offset, struct slice data)
-{
-    while (data.size > 0) {
-        const ssize_t written = TEMP_FAILURE_RETRY(
-            pwrite(file, data.data, data.size, (off_t)offset));
-        if (written < 0) return err_of_errno(errno);
-        if (written == 0) return ERR_IO;
-        data = slice_of(data.data + written, data.size - (uint64_t)written);
-        offset += (uint64_t)written;
-    }
-    return OK;
-}
-
 /* Only being interrupted is no failure: after any other error nobody knows what the disk holds. */
 static enum err sync_all(int file)
 {
@@ -77,7 +65,7 @@ static enum err write_new(int file, struct slice data)
     for (uint64_t offset = 0; offset < data.size && err == OK; offset += DISK_UNSYNCED_MAX) {
         const uint64_t left = data.size - offset;
         const uint64_t size = left < DISK_UNSYNCED_MAX ? left : DISK_UNSYNCED_MAX;
-        err = write_all(file, offset, slice_of(data.data + offset, size));
+        err = host_write(file, offset, slice_of(data.data + offset, size));
         if (err == OK && size < left) err = sync_data(file);
     }
     return err == OK ? sync_all(file) : err;
@@ -185,11 +173,44 @@ static enum err disk_open(void *context, const char *name, bool writable, disk_f
     return host_files_add(&disk->files, name, flags, opened, file);
 }
 
+struct deferred_close {
+    struct disk_op op;
+    int handle;
+};
+
+static bool close_in_lane(struct disk_op *op)
+{
+    const struct deferred_close *deferred = op->owner;
+    (void)close(deferred->handle);
+    return false;
+}
+
+static void deferred_close_done(struct disk_op *op)
+{
+    mem_free(op->owner);
+}
+
+/* Everything that matters is already synced, so an error from close() is irrelevant. */
 static void disk_close(void *context, disk_file file)
 {
     struct host_disk *disk = context;
-    host_maps_forget(&disk->maps, file);
-    host_files_close(&disk->files, file);
+    bool is_unlinked = false;
+    host_spare_forget(&disk->spare, file);
+    const int handle = host_files_detach(&disk->files, file, &is_unlinked);
+    if (handle < 0) return;
+    if (!is_unlinked || !disk->is_running || !pthread_equal(pthread_self(), disk->loop_thread)) {
+        (void)close(handle);
+        return;
+    }
+
+    struct deferred_close *deferred = mem_alloc(sizeof *deferred);
+    deferred->handle = handle;
+    deferred->op = (struct disk_op){.kind = DISK_REMOVE,
+                                    .lane = DISK_LANE_BULK,
+                                    .prepare = close_in_lane,
+                                    .done = deferred_close_done,
+                                    .owner = deferred};
+    host_lanes_submit(&disk->lanes, &deferred->op);
 }
 
 static enum err disk_size(void *context, disk_file file, uint64_t *size)
@@ -213,7 +234,12 @@ static enum err disk_read(void *context, disk_file file, uint64_t offset, void *
     enum err err;
     const int handle = host_files_acquire(&disk->files, file, false, &err);
     if (handle < 0) return err;
-    err = host_read(handle, offset, data, size);
+    if (!host_scheduler_is_metered()) {
+        err = host_read(handle, offset, data, size);
+    } else if (!host_page_cache_read(disk->residency, handle, offset, data, size)) {
+        err = host_read_metered(handle, offset, data, size,
+                                host_files_plan_read(&disk->files, file, offset, size));
+    }
     host_files_release(&disk->files, file);
     return err;
 }
@@ -222,13 +248,12 @@ static enum err disk_read_now(void *context, disk_file file, uint64_t offset, vo
                               uint64_t size)
 {
     struct host_disk *disk = context;
-    return host_maps_read(&disk->maps, file, offset, data, size);
-}
-
-static void disk_warm(void *context, disk_file file, uint64_t offset, uint64_t size)
-{
-    struct host_disk *disk = context;
-    host_maps_warm(&disk->maps, file, offset, size);
+    enum err err;
+    const int handle = host_files_acquire(&disk->files, file, true, &err);
+    if (handle < 0) return err;
+    const bool is_cached = host_page_cache_read(disk->residency, handle, offset, data, size);
+    host_files_release(&disk->files, file);
+    return is_cached ? OK : ERR_AGAIN;
 }
 
 static enum err disk_read_medium(void *context, disk_file file, uint64_t offset, void *data,
@@ -244,24 +269,26 @@ static enum err disk_read_medium(void *context, disk_file file, uint64_t offset,
     return err;
 }
 
-/* Zeros that were written at once lie in the cache in large pieces (folios). Each group would make a whole piece dirty,
- * and some file systems would write all of it, acknowledged groups included. So they leave the cache. */
-static void forget_zeros(int handle, uint64_t offset, uint64_t size)
+/* Where no space is reserved, zeros could meet a full disk that the log itself would not. */
+static bool may_write_zeros(const struct host_disk *disk)
 {
-    (void)posix_fadvise(handle, (off_t)offset, (off_t)size, POSIX_FADV_DONTNEED); /* Only a wish. */
+    return disk->append.is_prewriting && !disk->is_sparse_warned;
 }
 
 static enum err write_file(struct host_disk *disk, struct disk_op *op)
 {
     enum err err;
     const uint64_t end = op->offset + op->data.size;
-    /* Where no space is reserved, zeros could meet a full disk that the log itself would not. */
-    const bool has_zeros = op->unused > 0 && op->zeros > 0 && !atomic_load(&disk->is_sparse_warned);
+    const uint64_t zeros = host_append_plan(&disk->append, op,
+                                            host_spare_claim(&disk->spare, op->file));
+    const bool has_zeros = zeros > 0 && may_write_zeros(disk);
+    /* The zeroing has consumed the kernel's report of this error, so no fsync would fail. */
+    if (op->lane == DISK_LANE_LOG && disk->spare.error != OK) return disk->spare.error;
     const int handle = host_files_acquire(&disk->files, op->file, false, &err);
     if (handle < 0) return err;
     host_files_synced(&disk->files, op->file, false);
-    err = write_all(handle, op->offset, op->data);
-    if (err == OK && has_zeros) err = write_all(handle, end, host_append_zero(op));
+    err = host_write(handle, op->offset, op->data);
+    if (err == OK && has_zeros) err = host_write(handle, end, host_append_zeros(zeros));
     if (err == OK && op->sync) {
         const uint64_t written_ns = uv_hrtime();
         err = sync_data(handle);
@@ -269,7 +296,7 @@ static enum err write_file(struct host_disk *disk, struct disk_op *op)
         if (err == OK) host_files_synced(&disk->files, op->file, true);
     }
     /* Also after a failure, when the cache may take blocks for written that are not. */
-    if (has_zeros) forget_zeros(handle, end, op->zeros);
+    if (has_zeros) host_append_evict_zeros(handle, end, zeros);
     host_files_release(&disk->files, op->file);
     return err;
 }
@@ -470,8 +497,16 @@ static enum err trim_file(struct host_disk *disk, disk_file file, uint64_t size)
     enum err err;
     const int handle = host_files_acquire(&disk->files, file, false, &err);
     if (handle < 0) return err;
+    (void)host_spare_claim(&disk->spare, file);
     err = trim(handle, size);
     host_files_release(&disk->files, file);
+    return err;
+}
+
+static enum err create_op(struct host_disk *disk, struct disk_op *op)
+{
+    const enum err err = disk_create(disk, op->name, op->size, op->data, &op->file);
+    if (err == OK && op->unused > 0 && may_write_zeros(disk)) host_spare_adopt(&disk->spare, op);
     return err;
 }
 
@@ -538,7 +573,7 @@ static enum err run_op(struct host_disk *disk, struct disk_op *op)
     }
     switch (op->kind) {
     case DISK_WRITE: return write_file(disk, op);
-    case DISK_CREATE: return disk_create(disk, op->name, op->size, op->data, &op->file);
+    case DISK_CREATE: return create_op(disk, op);
     case DISK_REPLACE: return disk_replace(disk, op->name, op->data);
     case DISK_READ: return read_op(disk, op);
     case DISK_REMOVE: return remove_op(disk, op);
@@ -568,12 +603,16 @@ static enum err run_in_lane(void *context, struct disk_op *op)
 static void disk_submit(void *context, struct disk_op *op)
 {
     struct host_disk *disk = context;
-    if (op->lane == DISK_LANE_LOG) {
-        op->zeros = host_append_plan(&disk->append, op);
-    } else {
-        CHECK(op->unused == 0);
-    }
+    const uint64_t unused = op->lane == DISK_LANE_LOG ? op->unused : 0;
+    if (op->kind != DISK_CREATE) CHECK(op->unused == unused);
     host_lanes_submit(&disk->lanes, op);
+    if (unused > 0) host_spare_advance(&disk->spare, unused, disk->append.mean_size);
+}
+
+static bool disk_is_queued(void *context, const struct disk_op *op)
+{
+    const struct host_disk *disk = context;
+    return host_lanes_is_queued(&disk->lanes, op);
 }
 
 static void disk_wait(void *context, struct disk_op *op)
@@ -616,13 +655,13 @@ static void init(struct host_disk *disk, const char *path, int folder, int lock)
         .disk =
             {
                 .context = disk,
+                .stats = host_scheduler_stats(),
                 .open = disk_open,
                 .close = disk_close,
                 .size = disk_size,
                 .read = disk_read,
                 .read_medium = disk_read_medium,
                 .read_now = disk_read_now,
-                .warm = disk_warm,
                 .write_sync = disk_write_sync,
                 .create = disk_create,
                 .replace = disk_replace,
@@ -635,6 +674,7 @@ static void init(struct host_disk *disk, const char *path, int folder, int lock)
                 .cpu_count = host_parallel_usable_cpus(),
                 .share = host_parallel,
                 .submit = disk_submit,
+                .is_queued = disk_is_queued,
                 .wait = disk_wait,
             },
     };
@@ -642,7 +682,7 @@ static void init(struct host_disk *disk, const char *path, int folder, int lock)
     disk->folder = folder;
     disk->lock = lock;
     host_files_init(&disk->files, disk->folder, HOST_DISK_OPEN_MAX);
-    host_maps_init(&disk->maps, &disk->files);
+    host_spare_init(&disk->spare, &disk->files, &disk->lanes);
 }
 
 static enum err open_folder(struct host_disk *disk, const char *path, char *message)
@@ -707,6 +747,8 @@ enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, bool prezero)
     CHECK(!disk->is_running);
     sweep(disk);
     disk->disk.io = "thread";
+    disk->loop_thread = pthread_self();
+    disk->residency = host_page_cache_method(disk->folder);
     if (!host_lanes_start(&disk->lanes, loop, run_in_lane, disk)) return ERR_IO;
     host_append_init(&disk->append, prezero && host_append_should_prezero(disk->folder));
     disk->is_running = true;
@@ -718,7 +760,7 @@ void host_disk_close(struct host_disk *disk)
     if (disk->is_running) host_lanes_stop(&disk->lanes);
     disk->is_running = false;
     WATCHED(disk, "the closing of data files");
-    host_maps_close(&disk->maps);
+    host_spare_close(&disk->spare);
     host_files_destroy(&disk->files);
     encrypted_disk_unwrap(&disk->disk);
     keyring_close(&disk->keyring);

@@ -17,7 +17,8 @@
 #include "node/server/host/host_append.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_lanes.h"
-#include "node/server/host/host_maps.h"
+#include "node/server/host/host_page_cache.h"
+#include "node/server/host/host_spare.h"
 #include "node/server/host/host_watchdog.h"
 #include "storage/disk.h"
 #include "storage/keyring.h"
@@ -32,8 +33,9 @@ struct host_disk {
     int folder;              /* the data directory */
     int lock;                /* holds the lock; -1: none */
     struct host_files files; /* given out and not closed */
-    struct host_maps maps;   /* of those, for read_now */
-    bool is_running;         /* the threads exist */
+    enum host_residency residency;
+    pthread_t loop_thread;         /* the caller of host_disk_start() */
+    bool is_running;               /* the threads exist */
     _Atomic bool is_sparse_warned; /* the file system cannot reserve space: said once */
     /* A shard that releases its reserve claims that space for a moment, or another shard's retry would take it. */
     _Atomic uint64_t claim_ms; /* when this disk's claim ends */
@@ -41,6 +43,7 @@ struct host_disk {
         *shared_claim_ms; /* when the latest claim of any shard ends; NULL: not shared */
     struct host_lanes lanes;
     struct host_append append;
+    struct host_spare spare;
 };
 
 /* Opens the data directory @path as host_folder_open() and encryption_open() do, with their errors and their @message

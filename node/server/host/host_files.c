@@ -10,7 +10,11 @@
 
 #include "node/server/host/host_tsan.h"
 #include "storage/base/check.h"
+#include "storage/base/limits.h"
 #include "storage/base/mem.h"
+
+#define READAHEAD_STEP (4u * KIB)
+#define READAHEAD_SIZE_MAX (128u * KIB)
 
 void host_files_init(struct host_files *files, int folder, uint32_t open_max)
 {
@@ -48,6 +52,7 @@ static void close_descriptor(struct host_files *files, struct host_file *file)
     /* Everything that matters is already synced, so an error from close() is irrelevant. */
     (void)close(file->handle);
     file->handle = -1;
+    file->is_random = false;
 }
 
 static bool is_writable(int flags)
@@ -87,6 +92,8 @@ static int open_evicting(struct host_files *files, const char *name, int flags, 
 {
     for (;;) {
         const int handle = host_tsan_fresh(openat(files->folder, name, flags, 0600));
+        /* An update of the access time could make a cached read wait for the journal. Only the owner may avoid it. */
+        if (handle >= 0) (void)fcntl(handle, F_SETFL, flags | O_NOATIME);
         if (handle >= 0 || (errno != EMFILE && errno != ENFILE)) return handle;
         const int code = errno;
         (void)pthread_mutex_lock(&files->mutex);
@@ -150,17 +157,19 @@ enum err host_files_add(struct host_files *files, const char *name, int flags, i
     return OK;
 }
 
-void host_files_close(struct host_files *files, disk_file file)
+int host_files_detach(struct host_files *files, disk_file file, bool *is_unlinked)
 {
     (void)pthread_mutex_lock(&files->mutex);
     struct host_file *one = file_at(files, file);
+    const int handle = one->handle;
     CHECK(one->users == 0);
-    CHECK(!one->is_mapped);
-    if (one->handle >= 0) close_descriptor(files, one);
+    if (handle >= 0) CHECK(atomic_fetch_sub(&files->open_count, 1) > 0);
+    *is_unlinked = one->is_unlinked;
     mem_free(one->name);
-    one->name = NULL;
+    *one = (struct host_file){.handle = -1};
     files->free_count++;
     (void)pthread_mutex_unlock(&files->mutex);
+    return handle;
 }
 
 /* Reopens @file. The mutex is released meanwhile, so other threads do not wait. */
@@ -220,11 +229,35 @@ void host_files_synced(struct host_files *files, disk_file file, bool is_synced)
     (void)pthread_mutex_unlock(&files->mutex);
 }
 
-void host_files_mapped(struct host_files *files, disk_file file, bool is_mapped)
+uint64_t host_files_inode(struct host_files *files, disk_file file)
 {
     (void)pthread_mutex_lock(&files->mutex);
-    file_at(files, file)->is_mapped = is_mapped;
+    const uint64_t inode = file_at(files, file)->inode;
     (void)pthread_mutex_unlock(&files->mutex);
+    return inode;
+}
+
+uint64_t host_files_plan_read(struct host_files *files, disk_file file, uint64_t offset,
+                              uint64_t size)
+{
+    (void)pthread_mutex_lock(&files->mutex);
+    struct host_file *one = file_at(files, file);
+    CHECK(one->users > 0);
+    if (!one->is_random)
+        (void)posix_fadvise(one->handle, 0, 0, POSIX_FADV_RANDOM); /* Best effort. */
+    one->is_random = true;
+
+    const bool follows = offset >= one->readahead_begin &&
+                         offset < one->readahead_end + READAHEAD_STEP;
+    if (!follows || offset + size > one->readahead_end) {
+        const uint64_t twice = follows ? 2 * (one->readahead_end - one->readahead_begin) : 0;
+        const uint64_t ahead = twice < READAHEAD_SIZE_MAX ? twice : READAHEAD_SIZE_MAX;
+        if (size < ahead) size = ahead;
+        one->readahead_begin = offset - offset % READAHEAD_STEP;
+        one->readahead_end = align_up(offset + size, READAHEAD_STEP);
+    }
+    (void)pthread_mutex_unlock(&files->mutex);
+    return size;
 }
 
 void host_files_before_unlink(struct host_files *files, const char *name)

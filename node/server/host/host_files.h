@@ -26,7 +26,8 @@ struct host_file {
     bool is_recent; /* used since the last eviction scan */
     bool is_unlinked;
     bool is_unsynced;
-    bool is_mapped;
+    bool is_random;                          /* the descriptor has no kernel readahead */
+    uint64_t readahead_begin, readahead_end; /* the range that was last read from the device */
 };
 
 struct host_files {
@@ -52,7 +53,8 @@ int host_files_openat(struct host_files *files, const char *name, int flags);
  * @handle is closed. */
 enum err host_files_add(struct host_files *files, const char *name, int flags, int handle,
                         disk_file *file);
-void host_files_close(struct host_files *files, disk_file file);
+/* Frees the number @file, and gives its descriptor, or -1. If *@is_unlinked, closing that may block. */
+int host_files_detach(struct host_files *files, disk_file file, bool *is_unlinked);
 /* Returns the file's descriptor, valid until host_files_release(). A negative result means that the file could not be
  * reopened, and *@err has the cause. With @is_nonblocking a closed file is not reopened, and the error is ERR_AGAIN. */
 int host_files_acquire(struct host_files *files, disk_file file, bool is_nonblocking,
@@ -60,9 +62,11 @@ int host_files_acquire(struct host_files *files, disk_file file, bool is_nonbloc
 void host_files_release(struct host_files *files, disk_file file);
 /* Records that @file was written to, or fully synced. */
 void host_files_synced(struct host_files *files, disk_file file, bool is_synced);
-/* Records whether host_maps.h has mapped @file. A mapped file must not be closed, because its number would be
- * reused. */
-void host_files_mapped(struct host_files *files, disk_file file, bool is_mapped);
+uint64_t host_files_inode(struct host_files *files, disk_file file);
+/* Records a page cache miss, and returns how many bytes to read: more than @size after sequential misses. It replaces
+ * the kernel's readahead, which marks cached pages so that whoever reads them next starts more I/O. */
+uint64_t host_files_plan_read(struct host_files *files, disk_file file, uint64_t offset,
+                              uint64_t size);
 /* Call before @name is unlinked or replaced, so that current users keep access to the old file. */
 void host_files_before_unlink(struct host_files *files, const char *name);
 

@@ -7,6 +7,7 @@
 
 #include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
+#include "storage/base/list.h"
 
 static void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
 {
@@ -58,34 +59,48 @@ static void lane_complete(struct host_lane *lane, struct disk_op *op)
     host_lanes_wake(lane->owner); /* even after a wait, an iteration must follow each completion */
 }
 
+static void execute(struct host_lanes *lanes, struct disk_op *op)
+{
+    const bool serves = op->lane == DISK_LANE_LOG || op->lane == DISK_LANE_READ;
+    host_watchdog_set(serves ? HOST_SERVING : HOST_BACKGROUND);
+    const uint64_t started_ns = uv_hrtime();
+    op->result = lanes->run(lanes->context, op);
+    op->elapsed_us = (uv_hrtime() - started_ns) / 1000;
+    host_watchdog_set(HOST_IDLE);
+
+    const struct disk_op finished = *op;
+    lane_complete(&lanes->list[op->lane], op);
+    if (finished.lane == DISK_LANE_LOG)
+        host_scheduler_note_log_write(finished.data.size, finished.elapsed_us);
+}
+
+static void execute_read(struct host_reader *reader, struct disk_op *op)
+{
+    execute(LIST_ITEM(reader, struct host_lanes, reader), op);
+}
+
 static void lane_main(void *argument)
 {
     struct host_lane *lane = argument;
-    struct host_lanes *lanes = lane->owner;
-    const bool serves = lane == &lanes->list[DISK_LANE_LOG] || lane == &lanes->list[DISK_LANE_READ];
-    if (lane == &lanes->list[DISK_LANE_BULK]) lower_io_priority();
+    const enum disk_lane which = (enum disk_lane)(lane - lane->owner->list);
+    host_scheduler_adopt_thread(which);
+    if (which == DISK_LANE_BULK) lower_io_priority();
     for (;;) {
         sleep_on(&lane->work);
         (void)pthread_mutex_lock(&lane->mutex);
         struct disk_op *op = host_lanes_dequeue(&lane->queued);
         (void)pthread_mutex_unlock(&lane->mutex);
         if (op == NULL) return; /* the lane is stopping */
-        host_watchdog_set(serves ? HOST_SERVING : HOST_BACKGROUND);
-        const uint64_t started_ns = uv_hrtime();
-        op->result = lanes->run(lanes->context, op);
-        op->elapsed_us = (uv_hrtime() - started_ns) / 1000;
-        host_watchdog_set(HOST_IDLE);
-        lane_complete(lane, op);
+        execute(lane->owner, op);
     }
 }
 
 /* ---- the main thread ------------------------------------------------------------------------------------ */
 
-static bool lane_grow(struct host_lane *lane)
+static bool start_thread(struct host_lane *lane)
 {
-    const int code = host_thread_create(&lane->threads[lane->thread_count], "disk",
-                                        HOST_THREAD_DISK_STACK_SIZE, lane_main, lane);
-    if (code == 0) lane->thread_count++;
+    const int code = host_thread_create(&lane->thread, "disk", HOST_THREAD_DISK_STACK_SIZE,
+                                        lane_main, lane);
     if (code != 0) errno = -code;
     return code == 0;
 }
@@ -96,14 +111,19 @@ void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op)
     CHECK(op->done != NULL);
     struct host_lane *lane = &lanes->list[op->lane];
     lane->open_count++;
-    if (op->lane == DISK_LANE_READ && lane->open_count > lane->thread_count &&
-        lane->thread_count < HOST_LANE_READERS) {
-        (void)lane_grow(lane); /* on failure the read waits for an existing thread */
+    if (op->lane == DISK_LANE_READ) {
+        host_scheduler_submit(&lanes->reader, op);
+        return;
     }
     (void)pthread_mutex_lock(&lane->mutex);
     host_lanes_enqueue(&lane->queued, op);
     (void)pthread_mutex_unlock(&lane->mutex);
     CHECK(sem_post(&lane->work) == 0);
+}
+
+bool host_lanes_is_queued(const struct host_lanes *lanes, const struct disk_op *op)
+{
+    return host_scheduler_is_queued(&lanes->reader, op);
 }
 
 /* Reports the completed operations of @lane. Returns true if @awaited was among them. */
@@ -125,19 +145,21 @@ static bool lane_report(struct host_lane *lane, const struct disk_op *awaited)
     return found;
 }
 
+static void await_completion(struct host_lane *lane)
+{
+    CHECK(lane->open_count > 0);
+    (void)pthread_mutex_lock(&lane->mutex);
+    const bool is_awaited = lane->complete.first == NULL;
+    lane->is_awaited = is_awaited;
+    (void)pthread_mutex_unlock(&lane->mutex);
+    if (is_awaited) sleep_on(&lane->ready);
+    host_watchdog_note_progress(); /* Many operations may precede the awaited one. */
+}
+
 void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op)
 {
     struct host_lane *lane = &lanes->list[op->lane];
-    while (!lane_report(lane, op)) {
-        CHECK(lane->open_count > 0);
-        (void)pthread_mutex_lock(&lane->mutex);
-        const bool is_awaited = lane->complete.first == NULL;
-        lane->is_awaited = is_awaited;
-        (void)pthread_mutex_unlock(&lane->mutex);
-        if (!is_awaited) continue;
-        sleep_on(&lane->ready);
-        host_watchdog_note_progress(); /* Many operations may precede the awaited one. */
-    }
+    while (!lane_report(lane, op)) await_completion(lane);
 }
 
 bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which)
@@ -165,7 +187,7 @@ static void on_wakeup(uv_poll_t *poll, int status, int events)
 bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
                       enum err (*run)(void *context, struct disk_op *op), void *context)
 {
-    *lanes = (struct host_lanes){.run = run, .context = context};
+    *lanes = (struct host_lanes){.run = run, .context = context, .reader = {execute_read}};
     lanes->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (lanes->wakeup < 0) return false;
     if (uv_poll_init(loop, &lanes->poll, lanes->wakeup) != 0) {
@@ -182,7 +204,9 @@ bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
         CHECK(sem_init(&lane->ready, 0, 0) == 0);
     }
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
-        if (lane_grow(&lanes->list[i])) continue;
+        struct host_lane *lane = &lanes->list[i];
+        lane->is_started = i == DISK_LANE_READ ? host_scheduler_attach() : start_thread(lane);
+        if (lane->is_started) continue;
         const int code = errno;
         host_lanes_stop(lanes);
         errno = code;
@@ -191,19 +215,29 @@ bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
     return true;
 }
 
+/* A completion may submit an operation to any lane. */
+static void drain(struct host_lanes *lanes)
+{
+    for (uint32_t i = 0; i < DISK_LANE_COUNT;) {
+        struct host_lane *lane = &lanes->list[i++];
+        if (lane->open_count == 0) continue;
+        await_completion(lane);
+        (void)lane_report(lane, NULL);
+        i = 0;
+    }
+}
+
 void host_lanes_stop(struct host_lanes *lanes)
 {
+    drain(lanes);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
         struct host_lane *lane = &lanes->list[i];
-        for (uint32_t k = 0; k < lane->thread_count; k++) CHECK(sem_post(&lane->work) == 0);
-    }
-    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
-        struct host_lane *lane = &lanes->list[i];
-        for (uint32_t k = 0; k < lane->thread_count; k++) (void)uv_thread_join(&lane->threads[k]);
-        (void)lane_report(lane, NULL);
-    }
-    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
-        struct host_lane *lane = &lanes->list[i];
+        if (lane->is_started && i == DISK_LANE_READ) {
+            host_scheduler_detach(&lanes->reader);
+        } else if (lane->is_started) {
+            CHECK(sem_post(&lane->work) == 0);
+            (void)uv_thread_join(&lane->thread);
+        }
         (void)sem_destroy(&lane->work);
         (void)sem_destroy(&lane->ready);
         (void)pthread_mutex_destroy(&lane->mutex);

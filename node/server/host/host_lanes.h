@@ -1,8 +1,8 @@
 /* host_lanes.h - the threads that run submitted disk operations, and their queues.
  *
  * Each lane has its own thread, so a slow hint file never delays a group commit and a name lookup never delays an
- * fsync. The read lane adds a thread whenever all its threads are busy, up to HOST_LANE_READERS, because a disk
- * serves several reads in parallel. The threads only run operations. The done callback runs on the main thread,
+ * fsync. The read lane uses the threads of the node's I/O scheduler (host_scheduler.h).
+ * The threads only run operations. The done callback runs on the main thread,
  * which also calls these functions.
  *
  * An operation costs one wakeup each way: a semaphore to the lane and an eventfd back. No thread is woken while a
@@ -17,9 +17,7 @@
 
 #include <uv.h>
 
-#include "storage/disk.h"
-
-#define HOST_LANE_READERS 4u
+#include "node/server/host/host_scheduler.h"
 
 struct host_queue {
     struct disk_op *first; /* the oldest operation */
@@ -28,10 +26,10 @@ struct host_queue {
 
 struct host_lane {
     struct host_lanes *owner;
-    uv_thread_t threads[HOST_LANE_READERS];
-    uint32_t thread_count;
+    uv_thread_t thread;
+    bool is_started;
     uint64_t open_count;   /* main thread only: operations submitted and not yet reported */
-    sem_t work;            /* posted once per queued operation, and once per thread at shutdown */
+    sem_t work;            /* posted once per queued operation, and once at shutdown */
     sem_t ready;           /* posted when an operation completes while is_awaited is set */
     pthread_mutex_t mutex; /* guards the fields below */
     struct host_queue queued;
@@ -45,14 +43,16 @@ struct host_lanes {
     int wakeup;                /* eventfd that signals completions */
     _Atomic bool is_signalled; /* a wakeup is pending, so no other is needed */
     uv_poll_t poll;
+    struct host_reader reader;
     struct host_lane list[DISK_LANE_COUNT];
 };
 
 /* False: see errno; the process must exit. */
 bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
                       enum err (*run)(void *context, struct disk_op *op), void *context);
-/* Implement submit() and wait() of struct disk. */
+/* Implement submit(), is_queued() and wait() of struct disk. */
 void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op);
+bool host_lanes_is_queued(const struct host_lanes *lanes, const struct disk_op *op);
 void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op);
 /* True if the main thread sleeps in host_lanes_wait() for an operation of this lane. Thread-safe. */
 bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which);

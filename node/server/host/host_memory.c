@@ -10,7 +10,6 @@
 #include "node/config/config_share.h"
 #include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_log.h"
-#include "node/server/host/host_maps.h"
 #include "node/server/host/host_process.h"
 #include "node/server/host/host_thread.h"
 #include "storage/base/mem.h"
@@ -104,7 +103,7 @@ static void trim_after_burst(struct host_memory *memory, uint64_t now_ms)
 
 static uint64_t excess_size(void)
 {
-    const uint64_t resident = host_maps_resident();
+    const uint64_t resident = host_process_resident_size();
     const uint64_t used = mem_used();
     return resident > used ? resident - used : 0;
 }
@@ -116,7 +115,7 @@ static void follow_limit(struct config *config, const char *root, uint64_t allow
     const uint64_t limit = config_share_is_size(option) ? option : allowed;
     if (limit == config->memory_size) return;
     /* Without a free file descriptor, the cgroup would seem to have no limit. */
-    if (host_maps_resident() == 0 || limit != host_memory_limit(root, option)) return;
+    if (host_process_resident_size() == 0 || limit != host_memory_limit(root, option)) return;
     config_refit_memory(config, limit);
     host_memory_start(config);
     host_memory_log(config);

@@ -14,7 +14,6 @@
 
 #include <uv.h>
 
-#include "node/server/host/host_maps.h"
 #include "storage/base/check.h"
 
 static void net_process(void *context, struct net_process *process)
@@ -22,7 +21,7 @@ static void net_process(void *context, struct net_process *process)
     (void)context;
     struct rusage usage;
     *process = (struct net_process){.id = (uint64_t)getpid()};
-    process->resident_size = host_maps_resident();
+    process->resident_size = host_process_resident_size();
     const long pages = sysconf(_SC_PHYS_PAGES);
     if (pages > 0) process->host_memory_size = (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
     if (getrusage(RUSAGE_SELF, &usage) != 0) return;
@@ -227,4 +226,20 @@ uint64_t host_process_memory_limit(const char *root)
 uint64_t host_process_memory_less_sockets(const char *root)
 {
     return cgroup_limit(root, "memory", read_memory_less_sockets, UINT64_MAX);
+}
+
+uint64_t host_process_resident_size(void)
+{
+    char text[160];
+    char *at = text;
+    const int handle = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    if (handle < 0) return 0;
+    const ssize_t got = read(handle, text, sizeof text - 1);
+    (void)close(handle);
+    if (got <= 0) return 0;
+    text[got] = 0;
+    (void)strtoull(at, &at, 10); /* The fields are total, resident and file-backed pages. */
+    const uint64_t resident = strtoull(at, &at, 10);
+    const uint64_t file_backed = strtoull(at, &at, 10);
+    return resident > file_backed ? (resident - file_backed) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
 }

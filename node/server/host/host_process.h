@@ -16,5 +16,7 @@ uint32_t host_process_quota(const char *root);
 uint64_t host_process_memory_limit(const char *root);
 /* The same, less the socket buffers that cgroup v2 charges against that limit. Version 1 counts them separately. */
 uint64_t host_process_memory_less_sockets(const char *root);
+/* The resident size without file-backed pages, which the kernel can reclaim. 0: unknown. */
+uint64_t host_process_resident_size(void);
 
 #endif

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "node/server/host/host_scheduler.h"
 #include "node/server/host/host_tsan.h"
 #include "storage/base/bytes.h"
 
@@ -24,6 +25,22 @@ enum err host_read(int handle, uint64_t offset, void *data, uint64_t size)
         size -= (uint64_t)got;
     }
     return OK;
+}
+
+enum err host_read_metered(int handle, uint64_t offset, void *data, uint64_t size,
+                           uint64_t planned_size)
+{
+    enum err err = OK;
+    for (uint64_t done = 0; done < size && err == OK;) {
+        const uint64_t piece = host_scheduler_begin_request(planned_size - done);
+        const uint64_t needed = piece < size - done ? piece : size - done;
+        if (piece > needed) /* Readahead is best effort. */
+            (void)posix_fadvise(handle, (off_t)(offset + done), (off_t)piece, POSIX_FADV_WILLNEED);
+        err = host_read(handle, offset + done, (uint8_t *)data + done, needed);
+        host_scheduler_end_request();
+        done += needed;
+    }
+    return err;
 }
 
 /* Reads one aligned piece with direct I/O. *@got may be short at the end of the file. False: the file system or this
@@ -87,7 +104,9 @@ enum err host_read_probe(int folder, const char *name)
     if (handle < 0 && errno == EINVAL) handle = host_tsan_fresh(openat(folder, name, flags));
     if (handle < 0) return errno == EIO ? ERR_IO : ERR_AGAIN;
 
-    const bool has_failed = pread(handle, block, sizeof block, 0) < 0 && errno == EIO;
+    const uint64_t size = host_scheduler_begin_request(sizeof block);
+    const bool has_failed = pread(handle, block, size, 0) < 0 && errno == EIO;
+    host_scheduler_end_request();
     (void)close(handle);
     return has_failed ? ERR_IO : OK;
 }

@@ -13,7 +13,7 @@
 #define PAUSE_FACTOR 3u  /* pause as a multiple of the step's duration, left to other I/O */
 #define LEASE_TRIES 16u
 
-/* The kernel grants a write lease only to a file's sole opener. This process's own mapping may not be unmapped yet. */
+/* The kernel grants a write lease only to a file's sole opener. Another thread may be about to close the file. */
 static bool is_sole_opener(int handle, bool (*is_urgent)(void *context), void *context)
 {
     /* A lease break sends a signal, and the default, SIGIO, would terminate the process. */

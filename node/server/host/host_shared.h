@@ -18,8 +18,7 @@ struct host_usage {
 
 struct host_shared {
     /* Set before the second core starts. */
-    uint64_t map_size_max;         /* For the mapped files of all cores together. */
-    uint32_t data_files_max;       /* For the descriptors of idle data files, likewise. */
+    uint32_t data_files_max;       /* For the descriptors of idle data files of all cores. */
     uint32_t poll_cpu_count;       /* CPUs that `busy-poll` may count on. */
     const struct keyring *keyring; /* Of core 0. NULL: the node is not encrypted. */
 

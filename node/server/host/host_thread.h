@@ -14,10 +14,10 @@
 #define HOST_THREAD_STACK_SIZE (1u * MIB)      /* For threads that call the resolver or OpenSSL. */
 #define HOST_THREAD_DISK_STACK_SIZE (256u * KIB)
 #define HOST_THREAD_SIGNAL_STACK_SIZE (64u * KIB)
-/* A core, up to seven threads in its lanes, and one for its mapped files. */
+/* A core, and the three threads of its lanes. */
 #define HOST_THREAD_REPLICA_STACKS_SIZE                                                            \
-    (HOST_THREAD_CORE_STACK_SIZE + 8 * HOST_THREAD_DISK_STACK_SIZE +                               \
-     9 * HOST_THREAD_SIGNAL_STACK_SIZE)
+    (HOST_THREAD_CORE_STACK_SIZE + 3 * HOST_THREAD_DISK_STACK_SIZE +                               \
+     4 * HOST_THREAD_SIGNAL_STACK_SIZE)
 
 /* Like uv_thread_create(). @name is a literal, for the log and for crash reports. */
 int host_thread_create(uv_thread_t *thread, const char *name, uint32_t stack_size,
