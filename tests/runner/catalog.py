@@ -76,7 +76,7 @@ PROGRAM_KINDS = {
                "|deploy-(containers|helm|monitoring|package|projects|tarball)|known-(capacity|waits)"
                "|cluster-(catchup|compaction|crashes|damage|input|large|memory_limit|page.*|query|search_limits|shard_memory|ship|values)",
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
-    Kind.ALONE: "cluster-(turns|load)|soak",
+    Kind.ALONE: "cluster-(turns|load|disk_volume)|soak",
 }
 # These compile, so they yield the CPU to the other tests' nodes.
 NICE = "deploy-(package|projects|tarball)"
@@ -316,6 +316,7 @@ def benchmarks() -> Iterator[tuple[str, Step]]:
         "collections": "collections --quick",
         "undo": "undo --keys 20000 --rounds 1 --no-goal",
         "encryption": "secure --at-rest --quick",
+        "volume": "volume growth isolation batches hot-set fsync cold --memory 128 --ratio 2 --seconds 1 --peer redis",
         "longrun": "longrun --quick",
         # Other rows need cgroups, release 0.4, or PostgreSQL, which deploy/deps does not install.
         "search": "search --quick --rows knn,hnsw,restart,tag,json",
