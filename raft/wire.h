@@ -127,6 +127,9 @@ enum wire_type {
     WIRE_POISON = 120,
     /* Echoes and health reports, from WIRE_LEVEL_FINALIZE on, see node/monitoring/health.h. */
     WIRE_HEALTH = 125,
+    /* Cache warming, from WIRE_LEVEL_FINALIZE on, see node/replication/cache_warming.h. */
+    WIRE_HOT_KEYS = 117,
+    WIRE_PRELOADING = 118,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

@@ -108,7 +108,6 @@ struct disk {
     enum err (*read)(void *context, disk_file file, uint64_t offset, void *data, uint64_t size);
     /* The same if it need not wait for the disk, because the bytes are cached: else ERR_AGAIN. */
     enum err (*read_now)(void *context, disk_file file, uint64_t offset, void *data, uint64_t size);
-    void (*warm)(void *context, disk_file file, uint64_t offset, uint64_t size);
     /* As read, but what the disk itself holds and not what a cache says: after a failed sync they
      * differ. Where a file system cannot do that, as near as it gets. */
     enum err (*read_medium)(void *context, disk_file file, uint64_t offset, void *data,
@@ -142,15 +141,6 @@ struct disk {
     /* Returns after @op and, where its lane keeps an order, all before it are complete and their done was called. */
     void (*wait)(void *context, struct disk_op *op);
 };
-
-/* Prefetches the first cache lines of @bytes. The CPU prefetches the rest of a longer value by itself. */
-static inline void disk_warm_memory(struct slice bytes)
-{
-    const uintptr_t end = (uintptr_t)bytes.data + (bytes.size < 512 ? bytes.size : 512);
-    for (uintptr_t at = (uintptr_t)bytes.data & ~(uintptr_t)63; at < end; at += 64) {
-        __builtin_prefetch((const void *)at);
-    }
-}
 
 /* disk_whole.c: appends a whole file of at most @size_max bytes to @bytes, without waiting for other operations.
  *   ERR_NOT_FOUND  there is none    ERR_CORRUPT  it is longer    ERR_IO */

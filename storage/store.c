@@ -20,6 +20,8 @@ static void destroy(struct store *store)
     manifest_close(&store->seal.next);
     buf_close(&store->seal.bytes);
     buf_close(&store->scratch);
+    store_preload_close(store);
+    value_cache_close(&store->cache);
     witness_close(&store->witness);
     damage_close(&store->damage);
     value_repair_close(&store->value_repair);
@@ -47,6 +49,7 @@ static struct store *create(const struct store_config *config)
     store->buffer_size = UINT64_MAX;
     list_init(&store->chunks);
     store->config = *config;
+    value_cache_init(&store->cache);
     store->changes.is_due = store->changes.is_opened = true;
     spaces_init(&store->spaces, config->hash_seed);
     for (uint8_t name = 0; name < SPACE_DATABASES; name++) store->databases[name] = name;
@@ -322,6 +325,8 @@ void store_turn(struct store *store, uint64_t now_ms)
     if (log_nospace(&store->log) || !is_sealing_idle(store)) store_seal_turn(store, now_ms);
     store_repair_turn(store, now_ms);
     store_compact_turn(store, now_ms);
+    if (store->preload.is_active) store_preload_turn(store, now_ms);
+    if (store->cache.is_due) value_cache_step(&store->cache);
     store_scrub_turn(store, now_ms);
     store_tidy_turn(store);
     if (!list_empty(&store->chunks)) store_chunks_turn(store);
@@ -334,6 +339,7 @@ uint64_t store_deadline(struct store *store)
 {
     if (store->log.stopped) return UINT64_MAX;
     if (store->is_burying) return 0; /* What a FLUSH left is given back a little in each turn. */
+    if (store->cache.is_due) return 0;
     const uint64_t log = log_deadline(&store->log);
     const uint64_t seal = is_sealing_idle(store) ? UINT64_MAX : store_seal_deadline(store);
     const uint64_t compact = store_compact_deadline(store);
@@ -343,6 +349,8 @@ uint64_t store_deadline(struct store *store)
     const uint64_t scrub = store_scrub_deadline(store);
     if (repair < first) first = repair;
     if (scrub < first) first = scrub;
+    const uint64_t preload = store->preload.is_active ? store_preload_deadline(store) : UINT64_MAX;
+    if (preload < first) first = preload;
     const uint64_t second = compact < tidy ? compact : tidy;
     return first < second ? first : second;
 }

@@ -55,6 +55,7 @@ static COLD void apply_flush(struct store *store, uint32_t database, uint64_t re
 {
     store_grace_flush(store, database, revision_index(revision));
     spaces_flush(&store->spaces, database);
+    store_cache_note_flush(store);
     file_catalog_flush(&store->catalog, database, revision_index(revision));
     store_history_note_flush(store, database, revision);
     store->flush_revisions[database] = revision;
@@ -69,17 +70,19 @@ static NOINLINE void list_change(struct store_changes *changes, const struct hin
     changes->is_due = true;
 }
 
-void store_apply_entry(struct store *store, struct file_info *file, const struct hint_entry *entry)
+struct keydir_dead store_apply_entry(struct store *store, struct file_info *file,
+                                     const struct hint_entry *entry)
 {
     if ((store->changes.spaces >> entry->space & 1) != 0) list_change(&store->changes, entry);
     if (!list_empty(&store->pasts)) store_pasts_note(store, entry);
-    store_apply_to(&store->spaces, &store->catalog, file, entry);
+    const struct keydir_dead dead = store_apply_to(&store->spaces, &store->catalog, file, entry);
     if (reserved_in(entry->space, entry->key)) store_note_reserved(store, entry);
-    if (entry->kind == EFFECT_PUT) return;
+    if (entry->kind == EFFECT_PUT) return dead;
     if (entry->kind == EFFECT_DELETE && !space_has_elements(entry->space))
         recent_deletes_add(&store->recent_deletes, entry->space, entry->key, entry->revision);
     if (entry->kind == EFFECT_FLUSH)
         apply_flush(store, space_database(entry->space), entry->revision);
+    return dead;
 }
 
 /* Ignores a table that does not list each database exactly once. */
@@ -134,8 +137,8 @@ uint64_t store_flush_revision(const struct store *store, uint32_t database)
     return store->flush_revisions[database];
 }
 
-void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct file_info *file,
-                    const struct hint_entry *entry)
+struct keydir_dead store_apply_to(struct spaces *spaces, struct file_catalog *catalog,
+                                  struct file_info *file, const struct hint_entry *entry)
 {
     struct keydir *keys = spaces_keydir(spaces, entry->space);
     struct keydir_dead dead;
@@ -149,25 +152,25 @@ void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct 
                           entry->revision, entry->expiry_ms, place, &dead);
         file_catalog_live_add(file, entry->space, entry_size(entry));
         file_catalog_dead(catalog, file, entry->space, &dead, entry->key.size);
-        return;
+        return dead;
     }
     case EFFECT_DELETE:
         /* The key may be gone already: the sweeper's delete can follow another one. */
         (void)keydir_remove_hashed(keys, entry->hash, entry->key, &dead);
         file->deletes += entry_size(entry);
         file_catalog_dead(catalog, file, entry->space, &dead, entry->key.size);
-        return;
+        return dead;
     case EFFECT_EXPIRE_AT: {
         const struct keydir_entry *before = keydir_find(keys, entry->key);
-        if (before == NULL) return;
+        if (before == NULL) return (struct keydir_dead){0};
         const struct keydir_info info = keydir_info(before);
         file_catalog_expiry(catalog, file, entry->space, &info);
         (void)keydir_expire(keys, entry->key, entry->revision, entry->expiry_ms);
-        return;
+        return (struct keydir_dead){0};
     }
     case EFFECT_FLUSH: /* The caller empties the database. */
         file->deletes += entry_size(entry);
-        return;
+        return (struct keydir_dead){0};
     default: UNREACHABLE(); /* Decoding knows no other kind. */
     }
 }
@@ -231,6 +234,16 @@ static FLATTEN NOINLINE void apply_changes(struct store *store, struct file_info
         store_apply_entry(store, file, entry);
 }
 
+/* A separate loop, so that writes pay nothing for an empty cache. */
+static FLATTEN NOINLINE void apply_through_cache(struct store *store, struct file_info *file,
+                                                 const struct hint_entry *entries, uint32_t count)
+{
+    struct keydir_dead dead[KEYDIR_WARM_MAX];
+    if (count == 0) return;
+    for (uint32_t i = 0; i < count; i++) dead[i] = store_apply_entry(store, file, &entries[i]);
+    store_cache_follow(store, file->file.number, entries, dead, count);
+}
+
 static enum err apply_command(struct store *store, struct file_info *file,
                               const struct record *record, struct place place)
 {
@@ -248,7 +261,11 @@ static enum err apply_command(struct store *store, struct file_info *file,
     do {
         next_changes(store, file, &growth->hint, &walk, record, place, &changes);
         if (changes.count > 1) spaces_warm(&store->spaces, changes.entries, changes.count, true);
-        apply_changes(store, file, changes.entries, changes.count);
+        if (store->cache.is_used) {
+            apply_through_cache(store, file, changes.entries, changes.count);
+        } else {
+            apply_changes(store, file, changes.entries, changes.count);
+        }
     } while (changes.count == KEYDIR_WARM_MAX);
     return OK;
 }

@@ -330,6 +330,7 @@ static void key_switch(struct store *store, const struct hint_entry *entry)
             const bool is_moved = keydir_move(store_keydir(store, entry->space), entry->key, from,
                                               to);
             CHECK(is_moved);
+            value_cache_move(&store->cache, from, to);
             file_catalog_live_take(file_catalog_find(&store->catalog, from.file), entry->space,
                                    size);
             return;

@@ -13,6 +13,7 @@
 #include "storage/offsets.h"
 #include "storage/recent_deletes.h"
 #include "storage/store.h"
+#include "storage/store_cache_inner.h"
 #include "storage/store_changes.h"
 #include "storage/store_chunk.h"
 #include "storage/store_compact.h"
@@ -21,7 +22,6 @@
 #include "storage/store_scrub.h"
 #include "storage/store_space.h"
 #include "storage/store_stream.h"
-#include "storage/store_value.h"
 #include "storage/value_repair.h"
 #include "storage/witness.h"
 
@@ -152,6 +152,8 @@ struct store {
     struct store_changes changes;
     struct store_probe probe;
     struct store_stream unapplied; /* Reads the entries for store_apply_some(). */
+    struct store_preload preload;
+    struct value_cache cache;
 };
 
 /* Updates store.memory. */
@@ -177,11 +179,12 @@ enum err store_load(struct store *store, struct store_plan *plan, struct buf *me
 
 /* ---- store_apply.c ------------------------------------------------------------------------------- */
 
-/* One effect of @file into the keydir. */
-void store_apply_entry(struct store *store, struct file_info *file, const struct hint_entry *entry);
+/* One effect of @file into the keydir. Returns the put that it has replaced or deleted. */
+struct keydir_dead store_apply_entry(struct store *store, struct file_info *file,
+                                     const struct hint_entry *entry);
 /* The same for an index and counts that lie elsewhere. A flush is only counted. */
-void store_apply_to(struct spaces *spaces, struct file_catalog *catalog, struct file_info *file,
-                    const struct hint_entry *entry);
+struct keydir_dead store_apply_to(struct spaces *spaces, struct file_catalog *catalog,
+                                  struct file_info *file, const struct hint_entry *entry);
 /* Of an effect that was applied so: what it says of the wall clock and of the names of databases. */
 void store_note_reserved(struct store *store, const struct hint_entry *entry);
 /* The growth of segment @number; made when it is not there. */

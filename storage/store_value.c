@@ -6,6 +6,7 @@
 #include "storage/store_inner.h"
 
 #define REPLY_END_SIZE 8u
+#define TAIL_SAMPLE_BITS 4u
 
 /* The put that a key's entry speaks of. */
 struct wanted {
@@ -42,6 +43,14 @@ static NOINLINE enum err file_of(struct store *store, struct place place, uint64
     return OK;
 }
 
+/* One in 16 reads of the tail's older half counts for the cache, so that a hot value is there before it leaves the
+ * tail. A fixed distance would always miss the same keys of a periodic workload. */
+static bool is_sampled(const struct store *store, struct place place)
+{
+    return (uint32_t)store->tail_hits * 0x9E3779B9u < 1u << (32 - TAIL_SAMPLE_BITS) &&
+           tail_is_old(&store->log.tail, place.file, place.offset);
+}
+
 /* From the entry or from memory. ERR_AGAIN: it has to be read; the store's scratch has room for its @size. */
 static enum err from_memory(struct store *store, const struct keydir_info *info,
                             struct slice *stored, uint64_t *size)
@@ -53,7 +62,17 @@ static enum err from_memory(struct store *store, const struct keydir_info *info,
     const struct slice memory = log_memory(&store->log, info->place, *size);
     if (memory.data == NULL) return ERR_AGAIN;
     store->tail_hits++;
-    return value_of(memory, &wanted, false, stored);
+    const enum err err = value_of(memory, &wanted, false, stored);
+    if (err == OK && is_sampled(store, info->place)) store_cache_offer(store, info->place, memory);
+    return err;
+}
+
+static NOINLINE enum err from_cache(struct store *store, const struct keydir_entry *entry,
+                                    struct slice *stored)
+{
+    const struct keydir_info info = keydir_info(entry);
+    *stored = value_cache_get(&store->cache, value_cache_key_of(VALUE_CACHE_STORED, info.place));
+    return stored->data != NULL && stored->size == info.value_size ? OK : ERR_AGAIN;
 }
 
 static FLATTEN NOINLINE enum err from_disk(struct store *store, const struct keydir_entry *entry,
@@ -75,6 +94,7 @@ static FLATTEN NOINLINE enum err from_disk(struct store *store, const struct key
     const struct wanted wanted = wanted_of(&info);
     if (err == OK) err = value_of(slice_of(at, size), &wanted, true, stored);
     if (err != OK) store_note_damage(store, info.place.file, info.place.offset, size);
+    if (err == OK && !may_wait) store_cache_offer(store, info.place, slice_of(at, size));
     return err == OK || err == ERR_IO ? err : ERR_CORRUPT;
 }
 
@@ -85,7 +105,26 @@ enum err store_value_now(struct store *store, const struct keydir_entry *entry,
     const struct keydir_info info = keydir_info(entry);
     const enum err err = from_memory(store, &info, stored, &size);
     if (err != ERR_AGAIN || size > STORE_READ_NOW_MAX) return err;
-    return from_disk(store, entry, size, false, stored);
+    return from_cache(store, entry, stored) == OK ? OK
+                                                  : from_disk(store, entry, size, false, stored);
+}
+
+NOINLINE enum err store_value_in_memory(struct store *store, const struct keydir_entry *entry,
+                                        struct slice *stored)
+{
+    uint64_t size = 0;
+    const struct keydir_info info = keydir_info(entry);
+    const enum err err = from_memory(store, &info, stored, &size);
+    return err != ERR_AGAIN || size > STORE_READ_NOW_MAX ? err : from_cache(store, entry, stored);
+}
+
+bool store_value_is_in_memory(struct store *store, const struct keydir_entry *entry)
+{
+    const struct keydir_info info = keydir_info(entry);
+    return info.is_inline ||
+           log_memory(&store->log, info.place, keydir_size_on_disk(&info)).data != NULL ||
+           value_cache_has(&store->cache, value_cache_key_of(VALUE_CACHE_STORED, info.place)) ||
+           value_cache_has(&store->cache, value_cache_key_of(VALUE_CACHE_DECODED, info.place));
 }
 
 enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value)
@@ -109,6 +148,12 @@ static void store_read_done(struct disk_op *op)
     struct store_read *read = op->owner;
     read->is_done = true;
     list_remove(&read->link);
+    if (read->completed != NULL) list_append(read->completed, &read->link);
+
+    struct slice stored;
+    if (!op->flow.is_background && read->bytes.size <= STORE_READ_NOW_MAX &&
+        store_read_value(read, &stored) == OK)
+        store_cache_offer(read->store, read->place, buf_slice(&read->bytes));
 }
 
 void store_read_begin(struct store *store, const struct keydir_entry *entry, struct disk_flow flow,
@@ -117,9 +162,15 @@ void store_read_begin(struct store *store, const struct keydir_entry *entry, str
     const struct keydir_info info = keydir_info(entry);
     const uint64_t size = keydir_size_on_disk(&info);
     CHECK(!info.is_inline);
-    *read = (struct store_read){
-        .place = info.place, .value_size = info.value_size, .is_packed = info.is_packed};
-    buf_append(&read->key, info.key.data, info.key.size);
+    *read = (struct store_read){.store = store,
+                                .place = info.place,
+                                .value_size = info.value_size,
+                                .is_packed = info.is_packed};
+    /* What is read can become a reply, which has an end of its own. */
+    (void)buf_reserve_exact(&read->bytes, size + REPLY_END_SIZE + info.key.size);
+    read->key = slice_of(
+        memcpy(read->bytes.data + size + REPLY_END_SIZE, info.key.data, info.key.size),
+        info.key.size);
     list_init(&read->link);
     read->op = (struct disk_op){.kind = DISK_READ,
                                 .lane = DISK_LANE_READ,
@@ -132,7 +183,6 @@ void store_read_begin(struct store *store, const struct keydir_entry *entry, str
     /* A leader applies what its followers have committed, so its own file may not have the value yet. */
     const struct slice memory = log_memory(&store->log, info.place, size);
     if (memory.data != NULL && revision_index(info.revision) > store_persisted_index(store)) {
-        (void)buf_reserve_exact(&read->bytes, size + REPLY_END_SIZE);
         buf_append(&read->bytes, memory.data, size);
         read->is_done = read->is_verified = true;
         return;
@@ -144,8 +194,6 @@ void store_read_begin(struct store *store, const struct keydir_entry *entry, str
         read->is_done = true;
         return;
     }
-    /* What is read can become a reply, which has an end of its own. */
-    (void)buf_reserve_exact(&read->bytes, size + REPLY_END_SIZE);
     read->op.into = buf_extend(&read->bytes, size);
     list_append(&store->reads, &read->link);
     store->config.disk->submit(store->config.disk->context, &read->op);
@@ -156,7 +204,7 @@ enum err store_read_value(struct store_read *read, struct slice *stored)
     CHECK(read->is_done);
     if (read->op.result != OK) return read->op.result == ERR_IO ? ERR_IO : ERR_CORRUPT;
     const struct wanted wanted = {
-        .key = buf_slice(&read->key), .value_size = read->value_size, .is_packed = read->is_packed};
+        .key = read->key, .value_size = read->value_size, .is_packed = read->is_packed};
     const enum err err = value_of(buf_slice(&read->bytes), &wanted, !read->is_verified, stored);
     read->is_verified = err == OK;
     return err;
@@ -165,7 +213,6 @@ enum err store_read_value(struct store_read *read, struct slice *stored)
 void store_read_close(struct store_read *read)
 {
     CHECK(read->is_done || read->bytes.size == 0);
-    buf_close(&read->key);
     buf_close(&read->bytes);
     *read = (struct store_read){0};
 }
@@ -191,18 +238,12 @@ bool store_is_read(const struct store *store, uint32_t number)
 
 /* ---- looking ahead ---------------------------------------------------------------------------------- */
 
-/* Returns the put of @info if it is in memory. Otherwise the result is empty, and the disk may prefetch the put. */
-static struct slice warm_value(struct store *store, const struct keydir_info *info)
+/* Prefetches the first cache lines of @bytes. The CPU prefetches the rest of a longer value by itself. */
+static inline void prefetch_lines(struct slice bytes)
 {
-    const struct disk *disk = store->config.disk;
-    const uint64_t size = keydir_size_on_disk(info);
-    const struct slice memory = log_memory(&store->log, info->place, size);
-    disk_file file = -1;
-    if (memory.data == NULL && disk->warm != NULL && size <= STORE_READ_NOW_MAX &&
-        file_of(store, info->place, size, &file) == OK) {
-        disk->warm(disk->context, file, info->place.offset, size);
-    }
-    return memory;
+    const uintptr_t end = (uintptr_t)bytes.data + (bytes.size < 512 ? bytes.size : 512);
+    for (uintptr_t at = (uintptr_t)bytes.data & ~(uintptr_t)63; at < end; at += 64)
+        __builtin_prefetch((const void *)at);
 }
 
 FLATTEN NOINLINE void store_warm(struct store *store, uint16_t space, const struct slice *keys,
@@ -210,15 +251,27 @@ FLATTEN NOINLINE void store_warm(struct store *store, uint16_t space, const stru
                                  const struct keydir_entry **guesses)
 {
     struct slice found[KEYDIR_WARM_MAX];
+    struct place places[KEYDIR_WARM_MAX];
     uint32_t found_count = 0;
+    uint32_t place_count = 0;
     keydir_guess(store_keydir(store, space), keys, count, guesses);
     for (uint32_t i = 0; i < count; i++) {
         if (!values[i] || guesses[i] == NULL) continue;
         const struct keydir_info info = keydir_info(guesses[i]);
-        found[found_count] = info.is_inline ? info.inline_value : warm_value(store, &info);
-        if (found[found_count].size > 0) found_count++;
+        found[found_count] = info.is_inline
+                                 ? info.inline_value
+                                 : log_memory(&store->log, info.place, keydir_size_on_disk(&info));
+        if (found[found_count].data != NULL) {
+            found_count++;
+        } else {
+            places[place_count++] = info.place;
+        }
+    }
+    if (place_count > 0) {
+        value_cache_locate(&store->cache, places, place_count, found + found_count);
+        found_count += place_count;
     }
     /* A prefetch waits for the address of its page. Only in a loop as tight as this do those waits overlap. */
     for (uint32_t i = 0; i < found_count; i++) __builtin_prefetch(found[i].data);
-    for (uint32_t i = 0; i < found_count; i++) disk_warm_memory(found[i]);
+    for (uint32_t i = 0; i < found_count; i++) prefetch_lines(found[i]);
 }

@@ -1,9 +1,9 @@
 /* store_value.h - values of keys, at once from memory, else from the disk without holding up the loop.
  *
  * The keydir says where a value lies: in the entry itself, or in the put at (file, offset), whose bytes never
- * change. Young ones are still in memory. For the others store_value_now() asks the operating system for what it
- * has in its cache; when that would wait for the disk, or the value is large, a store_read fetches it in the
- * background. Values are stored as their put holds them: packed when info.is_packed (compress.h).
+ * change. Young ones are in the log's tail, and hot ones in the value cache (store_cache.h). For the others
+ * store_value_now() tries the page cache; if that would wait for the disk, or the value is large, a store_read fetches
+ * it in the background. Values are stored as their put holds them: packed when info.is_packed (compress.h).
  *
  * ERR_CORRUPT and ERR_IO mean that the disk does not give back what was written: the caller answers an error and
  * never invents a value. */
@@ -23,14 +23,22 @@
  * this store. ERR_AGAIN: read it in the background. */
 enum err store_value_now(struct store *store, const struct keydir_entry *entry,
                          struct slice *stored);
+/* The same without a system call. */
+enum err store_value_in_memory(struct store *store, const struct keydir_entry *entry,
+                               struct slice *stored);
+/* Returns whether the value is in memory now, stored or decoded. It does not count as an access. */
+bool store_value_is_in_memory(struct store *store, const struct keydir_entry *entry);
 
 /* One value on its way from the disk. The caller embeds it, all zero, and keeps it until it is done; the file stays
  * open as long. */
 struct store_read {
     struct list link; /* In the store's list while under way. Closing the store waits for it. */
+    struct list
+        *completed; /* If the caller sets it while the read runs, `link` moves there at the end. */
+    struct store *store; /* May be closed once the read is done. */
     struct disk_op op;
     struct place place;
-    struct buf key;
+    struct slice key; /* In the allocation of `bytes`. */
     uint32_t value_size;
     bool is_packed;
     bool is_done;
@@ -38,7 +46,8 @@ struct store_read {
     uint64_t oldest_ms; /* Since when store_probe_poll() has found no older read; 0: not yet. */
     struct buf bytes;   /* The whole effect. */
 };
-/* Begins to read the value of @entry, which is not inline. The read may be done at once. */
+/* Begins to read the value of @entry, which is not inline. The read may be done at once. Unless @flow is in the
+ * background, the value is offered to the cache. */
 void store_read_begin(struct store *store, const struct keydir_entry *entry, struct disk_flow flow,
                       struct store_read *read);
 /* The stored bytes that were read and verified; borrowed from @read. It is done. ERR_CORRUPT, ERR_IO. */

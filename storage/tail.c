@@ -139,6 +139,13 @@ struct slice tail_find(const struct tail *tail, uint32_t file, uint32_t offset, 
     return slice_of(image->bytes.data + begin, size);
 }
 
+bool tail_is_old(const struct tail *tail, uint32_t file, uint32_t offset)
+{
+    if (tail->size <= tail->size_max / 2) return false;
+    const uint64_t position = (tail->count - 1) * (tail->size - tail->size_max / 2) / tail->size;
+    return place_of(file, offset) < image_at(tail, (uint32_t)position)->place;
+}
+
 void tail_check(const struct tail *tail)
 {
     CHECK(tail->count <= tail->capacity);

@@ -50,6 +50,8 @@ struct slice tail_add(struct tail *tail, uint32_t file, uint32_t offset, struct 
 /* The @size bytes at @offset of @file; data is NULL when they are not in memory. Valid until the
  * next tail_add. */
 struct slice tail_find(const struct tail *tail, uint32_t file, uint32_t offset, uint64_t size);
+/* Estimates whether the groups after this place, which is in memory, take half of the limit. */
+bool tail_is_old(const struct tail *tail, uint32_t file, uint32_t offset);
 void tail_check(const struct tail *tail);
 
 #endif

@@ -48,8 +48,8 @@ kv_hot(storage/format element flat metadata)
 kv_hot(raft clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send
   replica_step snapshot wire)
 kv_hot(storage/format effect record)
-kv_hot(storage hint log log_index log_read offsets reserve file_catalog store store_apply store_compact store_disk store_repair
-  store_scrub store_tidy store_value tail)
+kv_hot(storage hint log log_index log_read offsets reserve file_catalog store store_apply store_cache store_compact store_disk
+  store_repair store_scrub store_tidy store_value tail value_cache)
 kv_hot(storage/index hashdir keydir spaces)
 set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")

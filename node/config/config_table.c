@@ -177,6 +177,9 @@ const struct row config_rows[] = {
          "memory limit of the key index, above which writes are rejected; 0: only memory-limit "
          "applies",
          "0 to 24gb", .max = 24ull * 1024 * MIB),
+    LIVE(max_cache_memory, KIND_SIZE, "max-cache-memory", "1024gb",
+         "upper bound of the cache of hot values, which takes only free memory; 0: no cache",
+         "0 to 1024gb", .max = 1024ull * 1024 * MIB),
     LIVE(max_inflight_size, KIND_SIZE, "max-inflight", "64mb",
          "total bytes of commands that are accepted and not yet answered", "1mb to 64gb",
          .min = MIB, .max = 64ull * 1024 * MIB),

@@ -5,27 +5,36 @@
 #include "storage/base/mem.h"
 #include "storage/past.h"
 
-#define CACHED_SIZE_MIN (2u * KIB) /* A shorter value is cheap to verify and decompress. */
+#define CACHED_SIZE_MIN (2u * KIB) /* A shorter value is cheap to decompress. */
 #define COUNT_SLOTS 4096u
 
 /* ---- values ----------------------------------------------------------------------------------- */
 
+static struct value_cache *cache_of(const struct eval *eval)
+{
+    return store_cache(eval->shard->store);
+}
+
+static struct value_cache_key key_of(const struct keydir_entry *entry)
+{
+    return value_cache_key_of(VALUE_CACHE_DECODED, keydir_info(entry).place);
+}
+
 bool eval_cache_find_value(const struct eval *eval, const struct keydir_entry *entry,
                            struct slice *value)
 {
-    return value_cache_get(eval->shard->value_cache, value_cache_key_of(keydir_info(entry).place),
-                           eval->core->now_ms, value);
+    const struct slice cached = value_cache_get(cache_of(eval), key_of(entry));
+    if (cached.data != NULL) *value = cached;
+    return cached.data != NULL;
 }
 
 void eval_cache_offer_value(const struct eval *eval, const struct keydir_entry *entry,
                             struct slice value)
 {
-    if (value.size < CACHED_SIZE_MIN) return;
-    struct shard *shard = eval->shard;
-    const struct value_cache_key key = value_cache_key_of(keydir_info(entry).place);
-    const uint64_t limit = memory_value_cache_limit(shard);
-    if (value_cache_admits(&shard->value_cache, key, value.size, limit))
-        (void)value_cache_put(shard->value_cache, key, value, limit, eval->core->now_ms);
+    if (value.size >= CACHED_SIZE_MIN && eval_cache_decodes(entry) &&
+        value_cache_admits(cache_of(eval), key_of(entry), value.size))
+        (void)value_cache_put(cache_of(eval), key_of(entry), value,
+                              NULL); /* The next read tries again. */
 }
 
 /* ---- runs of chunks --------------------------------------------------------------------------- */
@@ -72,7 +81,7 @@ static bool identify_run(const struct eval_chunks *chunks, uint64_t first,
         const uint64_t number = element_number(info.key.data + ELEMENT_PREFIX_SIZE);
         if (number >= end) break;
         run->size = (number + 1 - first) * chunk_size;
-        if (info.revision > run->key.revision) run->key.revision = info.revision;
+        if (info.revision > run->key.tag) run->key.tag = info.revision;
     }
     run->key.location = hash64_seeded(bytes, sizeof bytes, chunk_size << 16 | chunks->space) +
                         count;
@@ -81,15 +90,12 @@ static bool identify_run(const struct eval_chunks *chunks, uint64_t first,
 
 struct eval_cache_run eval_cache_find_run(const struct eval_chunks *chunks, uint64_t first)
 {
-    struct shard *shard = chunks->eval->shard;
-    struct eval_cache_run run = {0};
-    if (!identify_run(chunks, first, &run) ||
-        value_cache_get(shard->value_cache, run.key, shard->core->now_ms, &run.bytes))
-        return run;
+    struct value_cache *cache = cache_of(chunks->eval);
+    struct eval_cache_run run = {.key.kind = VALUE_CACHE_RUN};
+    if (!identify_run(chunks, first, &run)) return run;
 
-    run.cache_size_max = memory_value_cache_limit(shard);
-    run.is_admitted = value_cache_admits(&shard->value_cache, run.key, run.size,
-                                         run.cache_size_max);
+    run.bytes = value_cache_get(cache, run.key);
+    run.is_admitted = run.bytes.data == NULL && value_cache_admits(cache, run.key, run.size);
     return run;
 }
 
@@ -98,8 +104,9 @@ struct slice eval_cache_put_run(const struct eval *eval, const struct eval_cache
 {
     CHECK(run->is_admitted);
     CHECK(bytes.size <= run->size);
-    return value_cache_put(eval->shard->value_cache, run->key, bytes, run->cache_size_max,
-                           eval->core->now_ms);
+    struct slice copy = {0};
+    (void)value_cache_put(cache_of(eval), run->key, bytes, &copy); /* The copy tells the result. */
+    return copy;
 }
 
 /* ---- cardinalities ---------------------------------------------------------------------------- */

@@ -4,18 +4,25 @@
  * must not depend on another key or subkey, which a command may see at a different revision. The simulator compares
  * every hit with the store (tests/sim/check_cache.h).
  *
- * A hit is borrowed until the next put. */
+ * A hit is borrowed until the next lookup or put of its kind. */
 #ifndef KV_ENGINE_EVAL_CACHE_H
 #define KV_ENGINE_EVAL_CACHE_H
 
-#include "node/engine/batch/value_cache.h"
 #include "node/engine/eval_chunks.h"
+#include "storage/store_cache.h"
 
 /* Reading fewer chunks costs less than finding the version of their run. */
 #define EVAL_CACHE_CHUNKS_MIN 6u
 
-/* ---- decompressed values, by their place on the disk ------------------------------------------ */
+/* ---- decompressed and large values, by their place on the disk -------------------------------- */
 
+/* False if the store caches the value of @entry by itself, in the form that commands need. */
+static inline bool eval_cache_decodes(const struct keydir_entry *entry)
+{
+    return entry->is_packed ||
+           EFFECT_HEADER_SIZE + keydir_entry_key(entry).size + entry->value_size >
+               STORE_READ_NOW_MAX;
+}
 bool eval_cache_find_value(const struct eval *eval, const struct keydir_entry *entry,
                            struct slice *value);
 /* Call after a miss. The cache decides whether it keeps @value. */
@@ -29,12 +36,11 @@ struct eval_cache_run {
     uint64_t size;      /* Up to the end of its last stored chunk, whatever the string's size is. */
     struct slice bytes; /* Its data is NULL after a miss. */
     bool is_admitted;   /* The caller should read `size` bytes and put them. */
-    uint64_t cache_size_max; /* The limit under which it was admitted. */
 };
 
 /* Looks up the run that begins with the chunk @first. */
 struct eval_cache_run eval_cache_find_run(const struct eval_chunks *chunks, uint64_t first);
-/* Returns the cache's copy of @bytes. */
+/* Returns the cache's copy of @bytes, whose data is NULL if there is no room yet. */
 struct slice eval_cache_put_run(const struct eval *eval, const struct eval_cache_run *run,
                                 struct slice bytes);
 

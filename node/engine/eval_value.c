@@ -92,9 +92,8 @@ static NOINLINE enum err load_through_cache(struct eval *eval, const struct keyd
 static enum err entry_value(struct eval *eval, const struct keydir_entry *entry, bool is_packed,
                             struct slice *value)
 {
-    return is_packed || keydir_info(entry).value_size > STORE_READ_NOW_MAX
-               ? load_through_cache(eval, entry, is_packed, value)
-               : load(eval, entry, false, value);
+    return eval_cache_decodes(entry) ? load_through_cache(eval, entry, is_packed, value)
+                                     : load(eval, entry, false, value);
 }
 
 enum err eval_entry_try(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
@@ -176,10 +175,9 @@ bool eval_value_in_memory(struct eval *eval, const struct item *item, struct sli
     *value = item->value;
     if (item->has_value) return !item->is_packed;
     if (item->batch != 0) return false;
-    if (eval_cache_find_value(eval, item->entry, value)) return true;
-    /* The store returns such a value only from the tail of the log. */
-    return !item->is_packed && keydir_info(item->entry).value_size > STORE_READ_NOW_MAX &&
-           store_value_now(eval->shard->store, item->entry, value) == OK;
+    if (eval_cache_decodes(item->entry) && eval_cache_find_value(eval, item->entry, value))
+        return true;
+    return !item->is_packed && store_value_in_memory(eval->shard->store, item->entry, value) == OK;
 }
 
 bool eval_value_for_parts(struct eval *eval, struct item *item, struct slice *value)

@@ -72,8 +72,8 @@ struct shard {
     struct gc gc;
     struct block_writer block_writer;
     struct block_cache block_cache;
-    struct value_cache *value_cache; /* node/engine/batch/value_cache.h; NULL: never needed. */
-    struct cached_count *hll_counts; /* node/engine/eval_cache.c; NULL: never needed. */
+    struct cache_warming *cache_warming; /* node/replication/cache_warming.h; may be NULL. */
+    struct cached_count *hll_counts;     /* node/engine/eval_cache.c; NULL: never needed. */
     struct outbox outbox;
     uint64_t heavy_ms; /* The turn of this time had a long script that was not sliced; 0: not. */
     uint64_t rest_ms;  /* No other one runs before; 0: it may. */

@@ -12,6 +12,7 @@
 #include "storage/base/limits.h"
 #include "storage/latency.h"
 #include "storage/master_key.h"
+#include "storage/store_cache.h"
 #include "storage/store_space.h"
 
 struct core;
@@ -181,6 +182,7 @@ struct metrics {
     struct metrics_memory memory; /* collecting it also collects process */
     struct {
         struct store_stats stats;
+        struct store_cache_stats cache;
         struct store_compaction space;
         struct damage damage;
         uint64_t amplification; /* in hundredths */

@@ -233,6 +233,7 @@ static void collect_store(struct metrics *metrics)
 {
     struct store *store = metrics->core->shard->store;
     metrics->store.stats = store_stats(store);
+    metrics->store.cache = store_cache_stats(store);
     metrics->store.space = store_compaction(store);
     metrics->store.damage = *store_damage(store);
     struct store_compaction all = metrics->store.space;
@@ -276,8 +277,9 @@ static void collect_memory(struct metrics *metrics)
     memory->peak_share = used * 10000 / memory->peak;
     memory->fragmentation = memory->unallocated = METRIC_UNKNOWN;
     if (resident == METRIC_UNKNOWN) return;
-    memory->fragmentation = resident * 100 / used;
-    memory->unallocated = resident > used ? resident - used : 0;
+    const uint64_t allocated = used + memory->owners[OWNER_VALUE_CACHE];
+    memory->fragmentation = resident * 100 / allocated;
+    memory->unallocated = resident > allocated ? resident - allocated : 0;
 }
 
 static void collect_clients(struct metrics *metrics)

@@ -2,7 +2,6 @@
 
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
-#include "node/engine/batch/value_cache.h"
 #include "node/engine/databases.h"
 #include "node/engine/shard.h"
 #include "node/lua/script.h"
@@ -16,6 +15,7 @@
 #include "node/runtime/context.h"
 #include "node/session/sessions.h"
 #include "storage/base/mem.h"
+#include "storage/base/mem_cache.h"
 #include "storage/store_disk.h"
 
 #define FAMILY_BUCKET_FIRST 11u /* the commandstats bucket that ends at 1,024 ns */
@@ -175,8 +175,8 @@ static uint64_t owner_size(struct core *core, uint32_t owner)
     case OWNER_PEERS: return peers_size(core);
     case OWNER_SCRIPTS: return core->shard->machine != NULL ? script_size(core->shard->machine) : 0;
     case OWNER_IN_FLIGHT: return core->shard->batches.in_flight_size + core->shard->fetches.size;
-    case OWNER_VALUE_CACHE: return value_cache_size(core->shard->value_cache);
-    default: return mem_used();
+    case OWNER_VALUE_CACHE: return mem_cache_used();
+    default: return mem_used() + mem_cache_used();
     }
 }
 

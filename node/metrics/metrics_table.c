@@ -137,7 +137,7 @@ static const struct metric clients[] = {
 
 static const struct metric memory[] = {
     {GAUGE(.info = "used_memory", .metric = "memory_bytes", BYTES, MEMORY(used),
-           .help = "Memory allocated by the node.")},
+           .help = "Memory allocated by the node, without the value cache.")},
     {GAUGE(.info = "number_of_cached_scripts", .metric = "scripts", NODE(scripts),
            .help = "Scripts cached for `EVALSHA`. A script sent with `EVAL` and then with "
                    "`SCRIPT LOAD` counts twice.",

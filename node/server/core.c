@@ -20,6 +20,7 @@
 #include "node/monitoring/vitals.h"
 #include "node/pubsub/push.h"
 #include "node/replication/bus/bus.h"
+#include "node/replication/cache_warming.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/replication/membership/follow.h"
@@ -438,6 +439,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     global_options_load(core);
     option_edits_tick(core);
     stalls_tick(core);
+    cache_warming_tick(core->shard);
     vitals_tick(core);
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
     if (memory_tick(core->shard, now_ms, message) != OK) fail(core, ERR_TOO_BIG, message);

@@ -9,6 +9,7 @@
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/vitals.h"
 #include "node/replication/bus/bus.h"
+#include "node/replication/cache_warming.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/replication/membership/addresses.h"
@@ -368,6 +369,8 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_MONITOR_WANT || frame->type == WIRE_MONITOR_LINES)
         return monitors_receive(core, frame);
     if (frame->type == WIRE_TOUCHES) return touches_receive(core->shard, frame->body);
+    if (frame->type == WIRE_HOT_KEYS || frame->type == WIRE_PRELOADING)
+        return cache_warming_receive(core->shard, frame);
     if (frame->type == WIRE_FANOUT || frame->type == WIRE_FANOUT_REPLY)
         return fanout_receive(core, frame);
     if (frame->type == WIRE_TRACKING) return tracking_remote_receive(core, frame);

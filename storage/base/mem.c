@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "storage/base/check.h"
+#include "storage/base/mem_cache.h"
 
 /* A counter that every allocation changed would move its cache line between the CPUs of all threads. Each thread
  * therefore publishes its changes only when they exceed MEM_SLACK_SIZE, and when it exits. mem_used() is exact for the
@@ -44,16 +45,27 @@ static void create_exit_key(void)
 static __attribute__((noinline)) void exceed_slack(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
+    const bool has_grown = own.size > 0;
     publish();
+    /* The caller has not touched the new pages yet, so the resident memory stays within the limit. */
+    if (has_grown) mem_cache_shrink(mem_cache_room());
     if (own.slack_size != 0) return;
     CHECK(pthread_once(&once, create_exit_key) == 0);
     CHECK(pthread_setspecific(exit_key, &own) == 0);
     own.slack_size = MEM_SLACK_SIZE;
 }
 
-static void *counted(void *pointer, size_t size)
+/* An rlimit counts the caches too, so an allocation that has failed may succeed without them. */
+static __attribute__((noinline, cold)) void *retry(void *old, size_t size)
 {
+    mem_cache_shrink(0);
+    void *pointer = realloc(old, size > 0 ? size : 1);
     if (pointer == NULL) fatal(EXIT_BUG, "out of memory: cannot allocate %zu bytes", size);
+    return pointer;
+}
+
+static void *counted(void *pointer)
+{
     own.size += (int64_t)malloc_usable_size(pointer);
     if (own.size > own.slack_size) exceed_slack();
     return pointer;
@@ -67,18 +79,21 @@ static void uncount(void *pointer)
 
 void *mem_alloc(size_t size)
 {
-    return counted(malloc(size > 0 ? size : 1), size);
+    void *pointer = malloc(size > 0 ? size : 1);
+    return counted(pointer != NULL ? pointer : retry(NULL, size));
 }
 
 void *mem_zero(size_t size)
 {
-    return counted(calloc(1, size > 0 ? size : 1), size);
+    void *pointer = calloc(1, size > 0 ? size : 1);
+    return counted(pointer != NULL ? pointer : memset(retry(NULL, size), 0, size));
 }
 
 void *mem_resize(void *pointer, size_t size)
 {
     if (pointer != NULL) uncount(pointer);
-    return counted(realloc(pointer, size > 0 ? size : 1), size);
+    void *resized = realloc(pointer, size > 0 ? size : 1);
+    return counted(resized != NULL ? resized : retry(pointer, size));
 }
 
 void *mem_copy(const void *data, size_t size)

@@ -450,6 +450,21 @@ TEST(host_process, a_limit_is_the_least_of_a_control_group_and_those_above)
     remove_root();
 }
 
+TEST(host_memory, spare_memory_is_what_other_processes_leave)
+{
+    make_root();
+    put_file("proc/meminfo", "MemTotal: 1048576 kB\nMemFree: 1 kB\nMemAvailable: 524288 kB\n");
+    EXPECT_EQ(host_process_memory_spare(root), 448 * MIB);
+    put_file("proc/self/cgroup", "0::/a/b\n");
+    put_file("sys/fs/cgroup/a/memory.max", "268435456\n");
+    put_file("sys/fs/cgroup/a/memory.stat",
+             "anon 104857600\nfile 9999999\nshmem 1048576\nanon_thp 4096\n");
+    EXPECT_EQ(host_process_memory_spare(root), 139 * MIB);
+    put_file("sys/fs/cgroup/a/memory.stat", "shmem 4096\ntotal_rss 262144000\n");
+    EXPECT_EQ(-host_process_memory_spare(root), 10 * MIB);
+    remove_root();
+}
+
 static void expect_sockets_take(const char *option, uint64_t size)
 {
     static struct config config;

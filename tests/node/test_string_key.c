@@ -1,11 +1,11 @@
 /* Chunked strings behave like plain ones, at the cost of the parts that a command touches. */
 #include "node/types/string_key.h"
 
-#include "node/engine/batch/value_cache.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/view.h"
 #include "storage/base/prng.h"
 #include "storage/format/string_chunk.h"
+#include "storage/store_cache.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
@@ -258,17 +258,17 @@ TEST(string_key, parts_of_a_hot_plain_string_come_from_the_cache)
         set_long("k", i < 2 ? 50000 : 1200000, i % 2 == 0);
         restart_cold();
         EXPECT_LE(50000, read_by("GETRANGE k 26 28"));
-        EXPECT_EQ(value_cache_size(node.core->shard->value_cache), 0);
-        EXPECT_LE(50000, read_by("GETBIT k 5"));
+        /* Only a small, uncompressed value is ready after its first read. */
+        EXPECT_EQ(read_by("GETBIT k 5") >= 50000, i != 1);
         EXPECT_EQ(read_by("GETRANGE k 26 28"), 0);
         EXPECT_EQ(read_by("STRLEN k"), 0);
         EXPECT_EQ(strcmp(ask("GETRANGE k 26 28"), "$3 abc ") == 0, i % 2 == 0);
         set_long("k", 60000, i % 2 != 0);
         EXPECT_EQ(strcmp(ask("GETRANGE k 26 28"), "$3 abc ") == 0, i % 2 != 0);
     }
-    node.config.heap_size_max = node.config.memory_size / 16;
+    node.config.max_cache_memory = 0;
     fixture_run(&node, 200);
-    EXPECT_EQ(value_cache_size(node.core->shard->value_cache), 0);
+    EXPECT_EQ(store_cache_stats(node.core->shard->store).cache.size, 0);
     fixture_close(&node);
 }
 

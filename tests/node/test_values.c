@@ -159,6 +159,7 @@ static void begin_cold(struct fixture *f)
 {
     fixture_open_sized(f, 64 * KIB);
     f->disk.cold_percent = 100;
+    f->config.max_cache_memory = 0;
 }
 
 /* Of key k only the disk has the value. */
@@ -295,8 +296,9 @@ TEST(values, f10_a_value_that_cannot_be_read_is_an_error_for_its_key_alone)
     (void)snprintf(file, sizeof file, "shard-0000/%08u.log", info.place.file);
     roll(&f);
     EXPECT_TEXT(set(&f, "other", buf_slice(&value)), "+OK\r\n");
-    fixture_restart(&f);
+    f.config.max_cache_memory = MIB; /* A failed read must leave nothing in the cache. */
     for (uint32_t cold = 0; cold <= 100; cold += 100) {
+        fixture_restart(&f);
         f.disk.cold_percent = cold;
         memcpy(f.disk.read_error, file, strlen(file) + 1);
         EXPECT_BYTES(fixture_say(&f, "GET k"), "-ERR the value could not be read", 32);

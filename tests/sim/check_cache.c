@@ -117,6 +117,26 @@ static bool check_cached_value(const struct shard *shard, const struct keydir_en
     return is_read;
 }
 
+static bool check_cached_stored(struct store *store, const struct keydir_entry *entry)
+{
+    const struct keydir_info info = keydir_info(entry);
+    struct slice cached;
+    value_cache_locate(&store->cache, &info.place, 1, &cached);
+    if (cached.data == NULL) return false;
+    if (check_cache_verified.stored % (1 + store->cache.items.count) == 0)
+        value_cache_check(&store->cache);
+
+    /* The simulator has no other thread that could reclaim the bytes. */
+    struct buf value = {0};
+    struct buf stored = {0};
+    CHECK(append_value(cached, info.is_packed, &value));
+    const bool is_read = read_entry(store, entry, &stored);
+    if (is_read) CHECK(slice_equal(buf_slice(&value), buf_slice(&stored)));
+    buf_close(&value);
+    buf_close(&stored);
+    return is_read;
+}
+
 static bool check_cached_run(const struct eval_chunks *chunks, uint64_t first, struct slice cached)
 {
     struct buf stored = {0};
@@ -212,6 +232,15 @@ bool __wrap_eval_cache_find_value(const struct eval *eval, const struct keydir_e
     const bool is_hit = __real_eval_cache_find_value(eval, entry, value);
     if (is_hit) check_cache_verified.values += check_cached_value(eval->shard, entry, *value);
     return is_hit;
+}
+
+/* The cached copy is compared even while the log's tail serves the value, since few runs outgrow the tail. */
+REDIRECTED(store_value_now);
+enum err __wrap_store_value_now(struct store *store, const struct keydir_entry *entry,
+                                struct slice *stored)
+{
+    check_cache_verified.stored += check_cached_stored(store, entry);
+    return __real_store_value_now(store, entry, stored);
 }
 
 REDIRECTED(fetch_has);

@@ -10,6 +10,7 @@
 
 struct check_cache_hits {
     uint64_t values, runs, counts; /* node/engine/eval_cache.h */
+    uint64_t stored;               /* storage/store_cache.h */
     uint64_t fetches;              /* node/engine/batch/fetch.h */
     uint64_t blocks;               /* node/engine/batch/block_cache.h */
     uint64_t chains;               /* node/pubsub/feeds/chains.h */

@@ -1,6 +1,7 @@
 /* Each cache of one node is hit between changes of its data, while check_cache.h compares the hits. */
 #include "node/engine/eval_chunks.h"
 #include "node/engine/view.h"
+#include "storage/store_cache.h"
 #include "tests/node/turn_fixture.h"
 #include "tests/sim/check_cache.h"
 
@@ -33,7 +34,7 @@ TEST(cache, reader_that_is_aborted_during_a_roll_forward_leaves_nothing_behind)
         post(i, "eval_ro \"" SPIN "return #redis.call('mget', 'k')[1]\" 0");
     UNTIL(shard()->snapshots.read_count > READERS)
     assert_non_null(shard()->jobs.roll_forward);
-    assert_null(shard()->value_cache);
+    EXPECT_EQ(store_cache(shard()->store)->miss_count, 0); /* No run was even offered. */
 
     EXPECT_TEXT(answer(0), ":100200 ");
     for (int i = 1; i <= READERS; i++) EXPECT_TEXT(answer(i), ":100200 ");

@@ -16,7 +16,8 @@ static struct sim *begin(uint32_t nodes)
         EXPECT_TEXT(sim_session_receive(writer, SCENARIO_REPLY_MS), ":1\r\n");
     }
 
-    /* A restart empties the caches. */
+    /* A restart empties the tail of the log. */
+    for (uint32_t i = 0; i < nodes; i++) sim->nodes[i].config.max_cache_memory = 0;
     for (uint32_t i = 0; i < nodes; i++) sim_crash(sim, i, false);
     for (uint32_t i = 0; i < nodes; i++) EXPECT_TRUE(sim_start(sim, i));
     EXPECT_TRUE(sim_wait_leader(sim, 5000));

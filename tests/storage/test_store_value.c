@@ -1,8 +1,8 @@
 /* Tests of storage/store_value.c: values at once or in the background, and what a disk that lies does to them. */
 #include "tests/storage/store_model.h"
 
+#include "storage/store_cache.h"
 #include "storage/store_probe.h"
-#include "storage/store_value.h"
 
 static struct model model; /* too big for the stack */
 
@@ -91,31 +91,22 @@ TEST(store_value, cached_values_are_there_at_once_and_others_are_read)
     }
 }
 
-static struct {
-    uint32_t count;
-    uint64_t offset, size;
-} warmed;
-
-static void note_warm(void *context, disk_file file, uint64_t offset, uint64_t size)
-{
-    (void)context;
-    (void)file;
-    warmed.count++;
-    warmed.offset = offset;
-    warmed.size = size;
-}
-
-TEST(store_value, the_disk_is_told_of_values_that_will_be_read_and_of_no_others)
+TEST(store_value, a_finished_read_is_cached_unless_no_client_has_waited_for_it)
 {
     uint8_t *value;
-    const struct keydir_info info = keydir_info(begin(5000, false, &value));
-    const struct slice keys[] = {slice_text("none"), info.key, info.key};
-    model.disk.disk.warm = note_warm;
-    store_warm(model.store, 0, keys, (const bool[]){true, true, false}, 3,
-               (const struct keydir_entry *[3]){0});
-    EXPECT_EQ(warmed.count, 1);
-    EXPECT_EQ(warmed.offset, info.place.offset);
-    EXPECT_EQ(warmed.size, keydir_size_on_disk(&info));
+    struct slice stored;
+    const struct keydir_entry *entry = begin(5000, false, &value);
+    value_cache_set_limit(store_cache(model.store), MIB);
+    for (uint32_t i = 0; i < 2; i++) {
+        struct store_read read = {0};
+        EXPECT_FALSE(store_value_is_in_memory(model.store, entry));
+        store_read_begin(model.store, entry, (struct disk_flow){.is_background = i == 0}, &read);
+        model.disk.disk.wait(model.disk.disk.context, &read.op);
+        store_read_close(&read);
+    }
+    EXPECT_TRUE(store_value_is_in_memory(model.store, entry));
+    EXPECT_EQ(store_value_in_memory(model.store, entry, &stored), OK);
+    expect_stored(stored, false, value, 5000);
     end(value);
 }
 

@@ -1,6 +1,6 @@
 #include "node/engine/memory/memory.h"
 
-#include "node/engine/batch/value_cache.h"
+#include "node/engine/memory/cache_limit.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/memory/memory_inner.h"
 #include "node/engine/shard.h"
@@ -13,7 +13,6 @@
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
-#define VALUE_CACHE_SIZE (256u * MIB)
 #define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
@@ -229,14 +228,6 @@ bool memory_is_available(const struct shard *shard, uint64_t size)
     return mem_used() + size + shard->config->memory_size / 16 <= shard->config->heap_size_max;
 }
 
-uint64_t memory_value_cache_limit(const struct shard *shard)
-{
-    const uint64_t share = config_shard_buffer_limit(shard->config, VALUE_CACHE_SIZE);
-    const uint64_t used = value_cache_size(shard->value_cache);
-    const uint64_t headroom = config_buffer_limit(shard->config, UINT64_MAX);
-    return memory_is_available(shard, headroom + (share > used ? share - used : 0)) ? share : 0;
-}
-
 static uint64_t fetch_total_limit(const struct shard *shard)
 {
     /* A command that waits for a job's lock keeps its values, so the job must not wait for that command. */
@@ -275,7 +266,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
         script_destroy(shard->machine); /* Scripts are compiled again on demand. */
         shard->machine = NULL;
     }
-    value_cache_trim(shard->value_cache, memory_value_cache_limit(shard), now_ms);
+    cache_limit_tick(shard);
     /* It has held an assembled string. */
     if (shard->unpacked.capacity > 2 * FETCH_UNPACK_NOW_MAX) buf_close(&shard->unpacked);
     if (store_hint_backlog_size(shard->store) > memory->log_buffer_size) memory->watch_size = 0;

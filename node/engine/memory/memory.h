@@ -108,8 +108,6 @@ void memory_forget_promises(struct memory *memory);
 bool memory_throttles_writes(const struct shard *shard);
 /* True if a command, script or transaction may allocate @size more bytes. All of them share this budget. */
 bool memory_is_available(const struct shard *shard, uint64_t size);
-/* What the value cache may take now. It shrinks before commands would lack memory. */
-uint64_t memory_value_cache_limit(const struct shard *shard);
 /* The limits of fetch_value() for the current command. */
 struct fetch_limits memory_fetch_limits(const struct shard *shard);
 

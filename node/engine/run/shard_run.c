@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "node/engine/batch/value_cache.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
@@ -13,6 +12,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/locks/lock_waiter.h"
+#include "node/engine/memory/cache_limit.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/engine/memory/memory_check.h"
 #include "node/engine/run/backups.h"
@@ -90,6 +90,7 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
     }
     shard->ownership_index = UINT64_MAX;
     if (err == OK) store_set_flush_grace(shard->store, config->flush_grace_ms);
+    if (err == OK) cache_limit_tick(shard);
     return err;
 }
 
@@ -130,11 +131,11 @@ static COLD void forget_leading(struct shard *shard)
     buf_close(&shard->name_record);
 }
 
-/* Places and revisions identify a value only while the store is open. */
+/* These describe the open store. */
 static void drop_caches(struct shard *shard)
 {
-    value_cache_destroy(shard->value_cache);
-    shard->value_cache = NULL;
+    mem_free(shard->cache_warming);
+    shard->cache_warming = NULL;
     mem_free(shard->hll_counts);
     shard->hll_counts = NULL;
 }

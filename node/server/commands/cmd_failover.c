@@ -2,6 +2,7 @@
 #include "node/config/config.h"
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
+#include "node/replication/cache_warming.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
 
@@ -79,13 +80,13 @@ void cmd_failover(struct eval *eval)
 {
     struct failover failover = {0};
     uint64_t target = 0;
-    /* The leader executes no command during a transfer, so ABORT always comes too late. */
+    /* A transfer cannot be cancelled: once it runs, the leader executes no command. */
     if (eval->count == 2 && slice_equal_fold(eval->args[1], "abort")) {
         eval_error(eval, "ERR No failover in progress.");
         return;
     }
     if (!read_options(eval, &failover) || !choose_target(eval, &failover, &target)) return;
-    shard_want_transfer(eval->shard, target, eval->core->now_ms);
+    cache_warming_transfer(eval->shard, target);
     eval->shard->yielded_term = eval->shard->term;
     /* As for KV.TRANSFER: a reply that waited for a quorum check would be retried on the next leader. */
     eval->promises_nothing = true;

@@ -16,6 +16,7 @@
 #include "node/monitoring/overview.h"
 #include "node/pubsub/feeds/assembly.h"
 #include "node/pubsub/feeds/contents.h"
+#include "node/replication/cache_warming.h"
 #include "node/replication/claim.h"
 #include "node/replication/discovery/advertise.h"
 #include "node/replication/leader.h"
@@ -406,7 +407,7 @@ void cmd_kv_transfer(struct eval *eval)
         eval_error(eval, LEADER_REBUILDING_TEXT);
         return;
     }
-    shard_want_transfer(eval->shard, target, core->now_ms);
+    cache_warming_transfer(eval->shard, target);
     eval->shard->yielded_term = eval->shard->term;
     /* Who waited for a read round would, more often than not, be told that leadership was lost and nothing happened,
      * and a follower would ask the next leader to hand over as well. */

@@ -13,6 +13,8 @@
 #include "node/server/host/host_process.h"
 #include "node/server/host/host_thread.h"
 #include "storage/base/mem.h"
+#include "storage/base/mem_cache.h"
+#include "storage/value_cache.h"
 
 #define CHECK_MS 20u
 #define LIMIT_MS 1000u
@@ -103,8 +105,11 @@ static void trim_after_burst(struct host_memory *memory, uint64_t now_ms)
 
 static uint64_t excess_size(void)
 {
+    /* Another thread may resize its cache meanwhile, which must not look like an excess. */
+    const uint64_t before = mem_cache_used();
     const uint64_t resident = host_process_resident_size();
-    const uint64_t used = mem_used();
+    const uint64_t after = mem_cache_used();
+    const uint64_t used = mem_used() + (before > after ? before : after);
     return resident > used ? resident - used : 0;
 }
 
@@ -129,10 +134,28 @@ static uint64_t socket_size(uint64_t option, const char *root, uint64_t allowed)
     return allowed > rest ? allowed - rest : 0;
 }
 
+/* The kernel cannot reclaim the value caches, so they also give way to other processes. */
+static void limit_caches(struct host_memory *memory, const struct config *config, const char *root,
+                         bool is_due)
+{
+    const uint64_t size = mem_cache_used();
+    if (is_due || size > memory->cache_size + config->memory_size / 64) {
+        const int64_t shared = (int64_t)(mem_used() + size) + host_process_memory_spare(root);
+        memory->shared_size = shared > 0 ? (uint64_t)shared : 0;
+        memory->cache_size = size;
+    }
+
+    /* The margin is for what only the next check will measure. */
+    const uint64_t margin = config->memory_size / 16;
+    const uint64_t own = config->heap_size_max > margin ? config->heap_size_max - margin : 0;
+    mem_cache_set_limit(own < memory->shared_size ? own : memory->shared_size, value_cache_reclaim);
+}
+
 void host_memory_check(struct host_memory *memory, struct config *config, const char *root,
                        uint64_t now_ms)
 {
-    if (now_ms >= memory->limit_ms) {
+    const bool is_due = now_ms >= memory->limit_ms;
+    if (is_due) {
         memory->limit_ms = now_ms + LIMIT_MS;
         const uint64_t allowed = allowed_size(config->memory_limit,
                                               host_process_memory_limit(root));
@@ -142,7 +165,7 @@ void host_memory_check(struct host_memory *memory, struct config *config, const 
     const uint64_t limit = config_heap_limit(config->memory_size);
     memory->check_ms = now_ms + CHECK_MS;
     trim_after_burst(memory, now_ms);
-    uint64_t excess = mem_peak() < limit / 8 ? 0 : excess_size();
+    uint64_t excess = mem_peak() + mem_cache_used() < limit / 8 ? 0 : excess_size();
     if (excess < memory->excess_size) memory->excess_size = excess;
     if (excess > memory->excess_size + limit / 32) {
         host_memory_trim();
@@ -152,4 +175,5 @@ void host_memory_check(struct host_memory *memory, struct config *config, const 
                                                                : memory->client_socket_size;
     excess += config->other_shard_count * config->replica_stack_size;
     config->heap_size_max = excess < limit ? limit - excess : 0;
+    limit_caches(memory, config, root, is_due);
 }

@@ -19,6 +19,8 @@ struct host_memory {
     uint64_t used_before; /* Highest mem_used() of earlier periods, since the last trim. */
     uint64_t excess_size; /* Resident memory beyond mem_used() that the last trim could not free. */
     uint64_t socket_size; /* The part of the limit that socket buffers take. */
+    uint64_t cache_size;  /* mem_cache_used() when the spare memory was last measured. */
+    uint64_t shared_size; /* What other processes then left for the caches and the heap. */
     /* Set by the caller: what this node has measured of its own sockets (host_buffers.h). */
     uint64_t client_socket_size;
 };

@@ -16,6 +16,9 @@
 
 #include "storage/base/check.h"
 
+#define SPARE_MARGIN 16u               /* This part of a machine or cgroup is never spare. */
+#define SPARE_BIAS (UINT64_C(1) << 60) /* Keeps a shortage positive. */
+
 static void net_process(void *context, struct net_process *process)
 {
     (void)context;
@@ -124,21 +127,34 @@ static uint64_t read_quota(const char *folder)
     return quota_us < period_us ? 1 : (uint64_t)(quota_us / period_us);
 }
 
+/* Returns the sum of the numbers after the NULL-terminated @labels in a file such as memory.stat. */
+static uint64_t read_fields(const char *folder, const char *name, const char *const *labels)
+{
+    char path[PATH_MAX + 32];
+    char line[128];
+    uint64_t sum = 0;
+    (void)snprintf(path, sizeof path, "%s/%s", folder, name);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) return 0;
+    while (fgets(line, sizeof line, file) != NULL) {
+        for (const char *const *label = labels; *label != NULL; label++) {
+            if (strncmp(line, *label, strlen(*label)) == 0)
+                sum += strtoull(line + strlen(*label), NULL, 10);
+        }
+    }
+    (void)fclose(file);
+    return sum;
+}
+
+static uint64_t read_field(const char *folder, const char *name, const char *label)
+{
+    return read_fields(folder, name, (const char *const[]){label, NULL});
+}
+
 /* Version 1 reports the lowest limit of all ancestors, including those outside the container's namespace. */
 static uint64_t read_hierarchical_limit(const char *folder)
 {
-    static const char name[] = "hierarchical_memory_limit ";
-    char path[PATH_MAX + 32];
-    char line[128];
-    uint64_t limit = UINT64_MAX;
-    (void)snprintf(path, sizeof path, "%s/memory.stat", folder);
-    FILE *file = fopen(path, "re");
-    if (file == NULL) return limit;
-    while (fgets(line, sizeof line, file) != NULL) {
-        if (strncmp(line, name, sizeof name - 1) == 0)
-            limit = strtoull(line + sizeof name - 1, NULL, 10);
-    }
-    (void)fclose(file);
+    const uint64_t limit = read_field(folder, "memory.stat", "hierarchical_memory_limit ");
     return limit > 0 ? limit : UINT64_MAX;
 }
 
@@ -163,20 +179,24 @@ static uint64_t read_memory_limit(const char *folder)
 
 static uint64_t read_memory_less_sockets(const char *folder)
 {
-    char path[PATH_MAX + 32];
-    char line[128];
-    uint64_t sockets = 0;
     const uint64_t limit = read_memory_limit(folder);
     /* The kernel sums memory.stat over all descendants, so skip it without a limit. Version 1 shows none as 2^63. */
     if (limit > INT64_MAX / 2) return limit;
-    (void)snprintf(path, sizeof path, "%s/memory.stat", folder);
-    FILE *file = fopen(path, "re");
-    if (file == NULL) return limit;
-    while (fgets(line, sizeof line, file) != NULL) {
-        if (strncmp(line, "sock ", 5) == 0) sockets = strtoull(line + 5, NULL, 10);
-    }
-    (void)fclose(file);
+    const uint64_t sockets = read_field(folder, "memory.stat", "sock ");
     return sockets < limit ? limit - sockets : 0;
+}
+
+/* Returns SPARE_BIAS plus the spare memory. */
+static uint64_t read_memory_spare(const char *folder)
+{
+    /* What the kernel cannot reclaim, in version 2 and in version 1. */
+    static const char *const labels[] = {"anon ", "shmem ", "sock ", NULL};
+    static const char *const old_labels[] = {"total_rss ", "total_shmem ", NULL};
+    const uint64_t limit = read_memory_limit(folder);
+    if (limit > INT64_MAX / 2) return UINT64_MAX;
+    uint64_t used = read_fields(folder, "memory.stat", old_labels);
+    if (used == 0) used = read_fields(folder, "memory.stat", labels);
+    return SPARE_BIAS + limit - limit / SPARE_MARGIN - used;
 }
 
 /* Returns the minimum of @least and the limits of the process's cgroup for @controller and of its ancestors. A
@@ -242,4 +262,13 @@ uint64_t host_process_resident_size(void)
     const uint64_t resident = strtoull(at, &at, 10);
     const uint64_t file_backed = strtoull(at, &at, 10);
     return resident > file_backed ? (resident - file_backed) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
+int64_t host_process_memory_spare(const char *root)
+{
+    const uint64_t total = 1024 * read_field(root, "proc/meminfo", "MemTotal:");
+    const uint64_t available = 1024 * read_field(root, "proc/meminfo", "MemAvailable:");
+    const uint64_t machine = available > 0 ? SPARE_BIAS + available - total / SPARE_MARGIN
+                                           : 2 * SPARE_BIAS;
+    return (int64_t)cgroup_limit(root, "memory", read_memory_spare, machine) - (int64_t)SPARE_BIAS;
 }

@@ -1,6 +1,7 @@
 #include "node/sharding/control/control.h"
 
 #include "node/metadata/bootstrap/identity.h"
+#include "node/replication/cache_warming.h"
 #include "node/sharding/control/control_budget.h"
 #include "node/sharding/control/control_inner.h"
 #include "storage/base/hash.h"
@@ -118,7 +119,7 @@ static void transfer_leadership(struct core *core, uint64_t id)
     struct shard *shard = core->shard;
     const struct peer *peer = id != 0 ? peers_find(shard->peers, id) : NULL;
     if (shard_ready(shard) && peer != NULL && peer->is_connected && peer->votes == PEER_VOTES_BOTH)
-        shard_want_transfer(shard, id, core->now_ms);
+        cache_warming_transfer(shard, id);
 }
 
 void control_receive(struct core *core, const struct bus_message *message)

@@ -92,7 +92,7 @@ static void finish_read(struct migration_chunk *chunk, struct shard *shard, stru
         chunk->has_failed = true;
         return;
     }
-    effect.key = buf_slice(&read->key);
+    effect.key = read->key;
     convert(chunk, &effect);
     if (effect.value.size <= SIZE_SOFT) {
         effect_encode(&effect, &chunk->bytes);

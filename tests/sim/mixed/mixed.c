@@ -118,6 +118,8 @@ static void choose_thresholds(struct mixed *mixed)
         config->string_chunk_size = chosen.string_chunk_size;
         config->max_index_memory = chosen.max_index_memory;
         config->memory_size = chosen.memory_size;
+        /* Some nodes evict from their value caches all the time. */
+        if ((sim->options.seed + i) % 3 == 0) config->max_cache_memory = 64 * KIB;
         config->snapshot_size_max = chosen.snapshot_size_max;
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;
