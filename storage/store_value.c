@@ -141,6 +141,11 @@ enum err store_value(struct store *store, const struct keydir_entry *entry, stru
     return err;
 }
 
+uint64_t store_read_count(const struct store *store)
+{
+    return store->tail_misses;
+}
+
 /* ---- in the background ----------------------------------------------------------------------------- */
 
 static void store_read_done(struct disk_op *op)

@@ -29,6 +29,9 @@ enum err store_value_in_memory(struct store *store, const struct keydir_entry *e
 /* Returns whether the value is in memory now, stored or decoded. It does not count as an access. */
 bool store_value_is_in_memory(struct store *store, const struct keydir_entry *entry);
 
+/* The number of values that have been read from files, at once or in the background. */
+uint64_t store_read_count(const struct store *store);
+
 /* One value on its way from the disk. The caller embeds it, all zero, and keeps it until it is done; the file stays
  * open as long. */
 struct store_read {

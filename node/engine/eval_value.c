@@ -3,6 +3,7 @@
 #include "node/engine/eval_chunks.h"
 #include "node/engine/eval_inner.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/prefetch_window.h"
 #include "node/engine/shard.h"
 #include "storage/base/check.h"
 #include "storage/format/compress.h"
@@ -38,8 +39,17 @@ static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *ent
     if (eval->whole == NULL && eval->count == 2 && eval->command->key_last == 1 &&
         eval->task == NULL && eval->command->query == QUERY_NONE && !eval->reads_chunks)
         fetch_keep_only(own, entry);
-    return fetch_value(&shard->fetches, own, shard->store, entry, memory_fetch_limits(shard),
-                       value);
+
+    struct fetch_limits limits = memory_fetch_limits(shard);
+    limits.flow.id = eval->session;
+    limits.shared = prefetch_window_values(eval->session);
+    const uint64_t read_count = shard->fetches.count;
+    const bool is_first = !fetch_waits(*own);
+    const enum err err = fetch_value(&shard->fetches, own, shard->store, entry, limits, value);
+    if (shard->fetches.count == read_count) return err;
+    work_charge(&shard->work, WORK_COMMANDS_PER_READ);
+    if (eval->is_scripted && is_first) prefetch_window_note_call(eval);
+    return err;
 }
 
 /* Replaces the packed @value of @entry. */
@@ -62,7 +72,11 @@ static enum err load(struct eval *eval, const struct keydir_entry *entry, bool i
 {
     struct shard *shard = eval->shard;
     const struct fetch *fetched = eval->session->head.fetch;
-    if (fetched != NULL && fetch_has(&shard->fetches, fetched, entry, value)) return OK;
+    if (((uintptr_t)fetched | (uintptr_t)eval->session->prefetch) != 0) {
+        if (fetch_has(&shard->fetches, fetched, entry, value)) return OK;
+        if (fetch_includes(prefetch_window_values(eval->session), entry))
+            return fetch(eval, entry, value);
+    }
     if (shard->work.value_left == 0) return ERR_TOO_BIG;
     const enum err err = store_value_now(shard->store, entry, value);
     if (err != OK) return err == ERR_AGAIN ? fetch(eval, entry, value) : err;

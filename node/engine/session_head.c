@@ -7,6 +7,7 @@
 #include "node/engine/jobs/job.h"
 #include "node/engine/kvlock.h"
 #include "node/engine/locks/lock_waiter.h"
+#include "node/engine/prefetch_window.h"
 #include "node/session/buffers.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -77,5 +78,6 @@ void session_destroy(struct session *session)
     list_remove(&session->ready);
     session->is_parked = false;
     end_head(session);
+    prefetch_window_close(session);
     session_free(session);
 }

@@ -160,7 +160,7 @@ static uint64_t accepted_count(const struct session *session)
 /* Returns the number of commands whose replies other nodes or shards owe. */
 static uint64_t remote_count(const struct session *session)
 {
-    return session->forward.queue.count +
+    return session->forward.queue.count + session->local_replies.count +
            (session->route != NULL ? session->route->pending_count : 0);
 }
 

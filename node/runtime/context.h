@@ -35,6 +35,7 @@ enum core_outcome {
         32, /* A router sent the command to several shards, and merges the replies. */
     OUTCOME_SECONDARY = 64, /* Another one of those shards, or the router, counts the call. */
     OUTCOME_JOB = 128,      /* The command runs as a job with nested commands (eval_job.h). */
+    OUTCOME_AHEAD = 256,    /* Its reply must wait behind pending requests (run_ahead.h). */
 };
 
 /* What may delay or reject any command. One test of core.filters covers them all. */

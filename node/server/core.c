@@ -613,8 +613,9 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 FLATTEN uint64_t core_deadline(const struct core *core)
 {
     if (core->failed != 0 || core->stage == CORE_STOPPED) return UINT64_MAX;
-    if (core->more || core->shard->fetches.more) return core->now_ms;
+    if (core->more) return core->now_ms;
     if (is_repairing(core)) return core->tick_ms;
+    if (fetches_are_due(&core->shard->fetches)) return core->now_ms;
     const bool is_signalled = !list_empty(&core->blocking->signalled);
     if (is_signalled && core->stage < CORE_CLOSING && blocking_is_due(core)) return core->now_ms;
     uint64_t deadline = shard_deadline(core->shard, core->now_ms);

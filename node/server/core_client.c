@@ -3,6 +3,7 @@
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/multi/txn.h"
+#include "node/commands/prefetch.h"
 #include "node/engine/jobs/uploads.h"
 #include "node/engine/locks/lock_waiter.h"
 #include "node/engine/session_head.h"
@@ -301,6 +302,13 @@ static void count_command(struct core *core, struct session *session)
     }
 }
 
+/* A job whose slice has ended while it was requesting values goes on to request the others. */
+static bool waits_for_disk(const struct head *head)
+{
+    return fetch_waits(head->fetch) &&
+           (head->task.job == NULL || job_wait(head->task.job) != WAIT_RUNNING);
+}
+
 /* Runs what the session's input holds, at most @commands_max; @work has those whose turn is next. True: it has more
  * that could run at once. */
 static bool run_session(struct core *core, struct session *session, const struct list *work,
@@ -311,7 +319,7 @@ static bool run_session(struct core *core, struct session *session, const struct
     if (session->head.wait == WAIT_CLIENT_PAUSE ||
         (session->head.lock != NULL && kvlock_sleeps(session)))
         return false;
-    if (fetch_waits(session->head.fetch)) {
+    if (session->head.fetch != NULL && waits_for_disk(&session->head)) {
         sessions_mark_ready(core, session);
         return false;
     }
@@ -403,8 +411,8 @@ static bool is_short_of_memory(const struct core *core)
 static void count_requests(struct core *core, struct session *session)
 {
     /* Bytes of commands that were taken from the socket and are not answered, or not even whole. */
-    uint64_t size = session_input(session) + pending_size(&session->forward.queue) -
-                    session->backlog_size;
+    uint64_t size = session_input(session) + pending_size(&session->forward.queue) +
+                    session->local_replies.records.size - session->backlog_size;
     if (session->route != NULL && session->route->wait == ROUTE_RUNS)
         size += pending_size(&session->route->queue);
     core->sessions->request_size += size - session->request_counted;
@@ -514,6 +522,17 @@ static void put_off(struct core *core, struct list *work)
     work->next->prev = &core->sessions->ready;
 }
 
+/* Call after a session that has missed was served. */
+static NOINLINE void prefetch(struct core *core, struct session *session)
+{
+    const struct resp_limits limits = limits_of(core);
+    if (session_input(session) == 0) {
+        if (!txn_is_open(session)) prefetch_window_close(session);
+    } else if (fetch_waits(session->head.fetch) && !session->closing) {
+        prefetch_input(core->shard, session, &limits);
+    }
+}
+
 /* As run_session(), and sees to its replies. */
 static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
                                    const struct list *work, uint32_t commands_max)
@@ -531,6 +550,8 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
     const bool has_more = session->txn != NULL && txn_large_is_running(session)
                               ? run_large(core, session, work)
                               : run_session(core, session, work, commands_max);
+    if (((uintptr_t)session->head.fetch | (uintptr_t)session->prefetch) != 0)
+        prefetch(core, session);
     if (is_timed || session->is_followed)
         stages_served(core, session, begun_ns, session->command_count != count);
     sessions_mark_waiting(core, session);
@@ -692,9 +713,11 @@ void core_tick_clients(struct core *core)
     wait_tick(core);
     LIST_EACH(struct session, proxy, &core->proxies->all, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, proxy)) trimmed++;
+        prefetch_window_tick(proxy, core->now_ms);
     }
     LIST_EACH(struct session, session, &core->sessions->all, all) {
         if (trimmed < IDLE_TICK_MAX && trim_idle(core, session)) trimmed++;
+        prefetch_window_tick(session, core->now_ms);
         if (!holds_no_request(session)) regulate(core, session);
         /* A client whose commands bypass this core may have become a worker. */
         if (session_is_routing(session) && session->route->is_pipe)

@@ -25,13 +25,16 @@
 #include "node/runtime/sharding.h"
 #include "node/server/commands/cmd_acl.h"
 #include "node/server/core_inner.h"
+#include "node/server/run_ahead.h"
 #include "node/server/where.h"
+#include "node/session/local_replies.h"
 #include "node/sharding/global/global.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
 #include "node/sharding/router/router.h"
 #include "node/sharding/router/router_fence.h"
+#include "node/transactions/cmd_txn.h"
 #include "node/transactions/scripting/cmd_script.h"
 #include "storage/base/limits.h"
 
@@ -61,6 +64,43 @@ static COLD enum core_result fail_txn(struct session *session, const char *text)
     txn_break(session);
     return core_fail(session, text);
 }
+
+/* ---- replies that wait behind pending requests ------------------------------------------------------------ */
+
+/* Between these two calls, a reply bypasses the session's reply queue. run_with_stats() counts it and then moves it. */
+struct ahead {
+    uint64_t released;
+    uint8_t mode;
+};
+
+static struct ahead begin_ahead(struct session *session)
+{
+    const struct ahead ahead = {.released = session->released, .mode = session->replies.mode};
+    session->replies.mode = REPLIES_DIRECT;
+    return ahead;
+}
+
+static void end_ahead(struct core *core, struct session *session, struct ahead ahead)
+{
+    CHECK(session->wait_count == 0);
+    session->released = ahead.released;
+    session->replies.mode = ahead.mode;
+    core->outcome |= OUTCOME_AHEAD;
+}
+
+/* Like fail_txn(), for an error that does not depend on earlier commands. */
+static COLD enum core_result reject_invalid(struct core *core, struct session *session,
+                                            const char *text)
+{
+    if (!run_ahead_is_possible(core, session)) return fail_txn(session, text);
+    txn_break(session);
+    resp_put_error(&session->out, text);
+    core->outcome |= OUTCOME_AHEAD;
+    return CORE_DONE;
+}
+
+static enum core_result run_ahead(struct core *core, struct session *session,
+                                  const struct call *call);
 
 /* ---- where a command runs ---------------------------------------------------------------------------- */
 
@@ -125,11 +165,12 @@ static NOINLINE void note_worker(struct core *core, struct session *session,
 static bool may_report(struct core *core, struct session *session, const struct call *call)
 {
     if (role_needs_probe(core, session)) {
-        role_probe(core, session);
+        if (!session_awaits_replies(session)) role_probe(core, session);
         return false;
     }
     const bool counts_keys = call->count == 2 && slice_equal_fold(call->args[1], "keyspace");
     if (!counts_keys && core->now_ms >= core->options->catch_up_until_ms) return true;
+    if (session_awaits_replies(session)) return false;
     return session->kind != SESSION_CLIENT || barrier_login(core, session);
 }
 
@@ -302,9 +343,13 @@ static NOINLINE enum core_result follow_forwarded(struct core *core, struct sess
     if (pending_at(&session->forward.queue, 0)->may_block ||
         pending_last(&session->forward.queue)->may_block)
         return core_defer(session, WAIT_PIPELINE);
+    /* After a pending SELECT, which may be denied, the current database is not certain. */
+    if (call->command->scope == SCOPE_DATABASE &&
+        (session->forward.select_count > 0 || !call_is_same_on_leader(session, call)))
+        return done_or(run_ahead_select(core, session, call), session, WAIT_PIPELINE);
     if (!call_is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
-        return core_defer(session, WAIT_PIPELINE);
+        return run_ahead(core, session, call);
     return core_forward_or_redirect(core, session, call, false);
 }
 
@@ -378,14 +423,14 @@ static enum core_result queue(struct core *core, struct session *session, const 
     if ((command->flags & CMD_ALONE) != 0) {
         (void)snprintf(text, sizeof text, "ERR '%s' is not allowed inside a transaction",
                        command->name);
-        return fail_txn(session, text);
+        return reject_invalid(core, session, text);
     }
     const char *refusal = NULL;
     if (!is_local && where == WHERE_LEADER && router_is_home(core, session->database)) {
         refusal = shard_refusal(group_of(core), command->flags);
     }
     if (refusal == NULL) refusal = txn_queue(core, session, command, call->args, call->count);
-    if (refusal != NULL) return fail_txn(session, refusal);
+    if (refusal != NULL) return reject_invalid(core, session, refusal);
     resp_put_simple(&session->out, "QUEUED");
     session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
@@ -395,6 +440,7 @@ static enum core_result exec(struct core *core, struct session *session)
 {
     core->outcome |= OUTCOME_RAN;
     if (!txn_is_open(session)) return core_fail(session, "ERR EXEC without MULTI");
+    session->forward.is_txn_ahead = false;
     char text[ACCESS_TEXT_SIZE];
     const char *denial = txn_denial(core, session, text);
     if (denial == NULL && !txn_is_broken(session) && txn_count(session) + txn_watches(session) > 0)
@@ -414,12 +460,36 @@ static enum core_result exec(struct core *core, struct session *session)
     return CORE_DONE;
 }
 
+/* Runs a local command, or queues one in a transaction, although earlier requests are pending. */
+static NOINLINE enum core_result run_ahead(struct core *core, struct session *session,
+                                           const struct call *call)
+{
+    const struct command *command = call->command;
+    const enum wait_reason reason = session_is_routing(session) ? WAIT_ROUTING : WAIT_PIPELINE;
+    const bool is_queued = txn_is_open(session) && (command->flags & CMD_NOT_QUEUED) == 0;
+    if (command->kind == COMMAND_PUBLISH && !is_queued)
+        return done_or(run_ahead_publish(core, session, call), session, reason);
+    if (!run_ahead_admits(core, session, call)) return core_defer(session, reason);
+
+    const struct ahead ahead = begin_ahead(session);
+    enum core_result result;
+    if (command->kind == COMMAND_EXEC) {
+        result = exec(core, session);
+    } else {
+        result = is_queued ? queue(core, session, call) : run_local(group_of(core), session, call);
+    }
+    end_ahead(core, session, ahead);
+    if (cmd_txn_begins(command)) session->forward.is_txn_ahead = true;
+    if (session->route != NULL && !is_queued)
+        router_note_local(core, session, call, session_end(session));
+    return result;
+}
+
 static NOINLINE enum core_result in_transaction(struct core *core, struct session *session,
                                                 const struct call *call)
 {
     const struct command *command = call->command;
-    /* The watch and transaction state is known only after earlier commands are answered. */
-    if (session_is_forwarding(session)) return core_defer(session, WAIT_PIPELINE);
+    if (session_is_forwarding(session)) return run_ahead(core, session, call);
     if (command->kind == COMMAND_EXEC) return exec(core, session);
     if (command->kind == COMMAND_WATCH) {
         const char *refusal = txn_watch_refusal(core, session, call->args, call->count);
@@ -454,7 +524,15 @@ static bool is_http(struct slice name)
 static COLD enum core_result reject_unknown(struct core *core, struct session *session,
                                             const struct call *call)
 {
-    if (session_awaits_replies(session)) return core_defer(session, WAIT_PIPELINE);
+    if (session_awaits_replies(session)) {
+        if (is_http(call->args[0]) || !run_ahead_is_possible(core, session))
+            return core_defer(session, WAIT_PIPELINE);
+        const struct ahead ahead = begin_ahead(session);
+        txn_break(session);
+        core_unknown_command(session, call->args, call->count);
+        end_ahead(core, session, ahead);
+        return CORE_DONE;
+    }
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
@@ -462,6 +540,17 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
     }
     txn_break(session);
     core_unknown_command(session, call->args, call->count);
+    return CORE_DONE;
+}
+
+static enum core_result repeat_reply(struct core *core, struct session *session, struct slice reply)
+{
+    const bool is_ahead = session_awaits_replies(session);
+    if (is_ahead && !run_ahead_is_possible(core, session))
+        return core_defer(session, WAIT_PIPELINE);
+    buf_append(&session->out, reply.data, reply.size);
+    if (is_ahead) core->outcome |= OUTCOME_AHEAD;
+    if (!is_ahead && reply.size > 0) session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
 }
 
@@ -473,6 +562,15 @@ static COLD enum core_result run_unlisted(struct core *core, struct session *ses
 
     const char *known = pending_placeholder_text(call->args[0]);
     if (known != NULL) return core_fail(session, known);
+    if (session->kind == SESSION_CLIENT && call->count == 2 &&
+        slice_equal(call->args[0], slice_text(LOCAL_REPLIES_PLACEHOLDER)))
+        return repeat_reply(core, session, call->args[1]);
+    if (session->forward.suspended_txn != NULL &&
+        slice_equal(call->args[0], slice_text(LOCAL_REPLIES_RESUME))) {
+        const enum core_result result = repeat_reply(core, session, slice_text(""));
+        if (result == CORE_DONE) txn_resume(session);
+        return result;
+    }
     if (barrier_is_next(session, call->args[0]))
         return done_or(barrier_run(core, session), session, WAIT_READ_INDEX);
     if (relay_is_recall(session, call->args[0]))
@@ -494,7 +592,7 @@ static COLD enum core_result reject_arity(struct core *core, struct session *ses
     const bool is_exec = command->kind == COMMAND_EXEC;
     (void)snprintf(text, sizeof text, "%s wrong number of arguments for '%s' command",
                    is_exec ? "EXECABORT Transaction discarded because of:" : "ERR", command->name);
-    const enum core_result result = fail_txn(session, text);
+    const enum core_result result = reject_invalid(core, session, text);
     if (is_exec && result == CORE_DONE) txn_drop(core, session);
     return result;
 }
@@ -573,6 +671,9 @@ static enum core_result run_direct(struct core *core, struct session *session,
 
 static enum router_result route(struct core *core, struct session *session, const struct call *call)
 {
+    if (session->local_replies.publish_count > 0 && !txn_is_open(session) &&
+        run_ahead_may_publish(call))
+        return ROUTER_LATER;
     if ((call->command->flags & CMD_BLOCKS) != 0 && !txn_is_open(session))
         note_worker(core, session, call);
     (void)workers_include(&core->relay->workers, session); /* The router reads client.is_worker. */
@@ -611,6 +712,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     struct ownership_redirect redirect;
     enum routed_step step = ROUTED_RUNS;
     if (routing == ROUTER_DONE) return CORE_DONE;
+    if (routing == ROUTER_BEHIND) return run_ahead(core, session, call);
     if (routing == ROUTER_LATER)
         return head->next_wait != WAIT_NONE ? CORE_LATER : core_defer(session, WAIT_ROUTING);
     if (!is_client && command->key_first == 0) {
@@ -679,7 +781,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     }
     if ((command->flags & CMD_SUBCOMMANDS) != 0) {
         const char *error = subcommand_refusal(command, call->args, call->count, text, sizeof text);
-        if (error != NULL) return fail_txn(session, error);
+        if (error != NULL) return reject_invalid(core, session, error);
         if (call->count > 1) subcommand = subcommand_find(command, call->args[1]);
         if (subcommand != NULL) session->last_part = subcommand->name;
     }
@@ -760,6 +862,8 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
     commandstats_end(core, session, &stats);
     if (result != CORE_LATER && call.command != NULL && (call.command->flags & CMD_AUDITED) != 0)
         note_audited(core, session, &call, end, result);
+    if ((core->outcome & OUTCOME_AHEAD) != 0 && result != CORE_LATER)
+        local_replies_hold(session, end);
     return result;
 }
 

@@ -10,6 +10,7 @@
 #include "node/server/commands/cmd_acl.h"
 #include "node/server/commands/cmd_member_parked.h"
 #include "node/server/core_inner.h"
+#include "node/server/run_ahead.h"
 #include "node/session/probe.h"
 #include "node/session/session_route.h"
 #include "node/sharding/router/merge.h"
@@ -124,7 +125,8 @@ NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct ses
         return core_fail(session, ACL_TOO_OLD_TEXT);
     }
     if (!forward_knows_database(leader, session)) return core_fail(session, DATABASES_TOO_OLD_TEXT);
-    if (session->forward.queue.count >= FORWARD_COUNT_MAX)
+    if (session->forward.queue.count >= FORWARD_COUNT_MAX ||
+        (session->local_replies.publish_count > 0 && run_ahead_may_publish(call)))
         return core_defer(session, WAIT_PIPELINE);
     if (request.size > FORWARD_SIZE_MAX) {
         return core_fail(

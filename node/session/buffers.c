@@ -9,7 +9,7 @@ uint64_t buffers_size(const struct session *session)
            parser->inline_copy.capacity +
            parser->arg_capacity * (sizeof *parser->arg_list + sizeof *parser->args) +
            session->wait_capacity * sizeof *session->waits +
-           pending_memory(&session->forward.queue);
+           pending_memory(&session->forward.queue) + session->local_replies.records.capacity;
 }
 
 bool buffers_reclaim(struct session *session, uint64_t kept_size)

@@ -117,6 +117,7 @@ bool pending_lose(struct pending_queue *pending, uint32_t count,
     for (uint32_t i = count; i > 0; i--) {
         struct pending_request *request = pending_at(pending, i - 1);
         if (request->upstream != upstream || request->answer != SESSION_ASK) continue;
+        if (request->is_select) continue; /* The requests that are retried depend on it. */
         if (request->is_write) {
             request->may_have_run = has_write = true;
             has_key_write |= request->retry != SESSION_RETRY_SCRIPTS;

@@ -39,7 +39,8 @@ enum session_retry {
 };
 
 struct pending_request {
-    uint32_t size;  /* Of its bytes in the queue. */
+    uint32_t size;        /* Of its bytes in the queue. */
+    uint16_t local_count; /* The local replies that follow its own (local_replies.h). */
     uint8_t answer; /* enum session_answer: the reply given, in order, instead of sending it. */
     uint8_t retry;  /* enum session_retry */
     bool is_write;
@@ -48,6 +49,7 @@ struct pending_request {
 
     /* Only if it is forwarded. */
     bool is_exec;   /* The leader's reply decides which messages are published. */
+    bool is_select; /* It selects `database`. */
     bool may_block; /* A command that may block for a long time (CMD_BLOCKS). */
     /* Converts the leader's @reply to @request and appends the client's reply to @out. Returns false if @reply is
      * malformed. NULL: the reply is passed on unchanged. */
@@ -60,6 +62,8 @@ struct pending_request {
     uint8_t database;
     uint8_t kind; /* enum router_request_kind */
     bool is_postponed, is_pin;
+    bool
+        is_special; /* Its reply changes the connection, or may come after it has left the queue. */
     bool is_ordered;  /* It may not run in parallel with a request for another shard. */
     bool has_caching; /* CLIENT CACHING applies to it. */
     uint8_t batching; /* enum router_batching */

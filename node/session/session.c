@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "node/session/buffers.h"
+#include "node/session/local_replies.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -259,6 +260,7 @@ void session_check(const struct session *session)
     pending_check(&session->forward.queue);
     CHECK(session->forward.unsent <= session->forward.queue.count);
     CHECK(session->in_start <= session->in.size);
+    local_replies_check(session);
     CHECK(session->trusted_size <= session_input(session));
     if (session_is_forwarding(session)) CHECK(session->wait_count == 0);
 }
@@ -277,7 +279,9 @@ void session_free(struct session *session)
     buf_close(&session->preparse.words);
     buf_close(&session->out);
     pending_close(&session->forward.queue);
+    buf_close(&session->local_replies.records);
     buf_close(&session->client.retained.request);
+    CHECK(session->forward.suspended_txn == NULL);
     CHECK(session->txn == NULL);
     CHECK(session->push == NULL);
     CHECK(session->replies.message_count == 0);

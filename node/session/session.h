@@ -116,7 +116,8 @@ struct session {
     struct session_wait *waits; /* The ring buffer of the reply queue (replies.h). */
     uint32_t wait_capacity, wait_first, wait_count;
     struct replies replies;
-    struct head head; /* What the first command waits for. */
+    struct head head;                 /* What the first command waits for. */
+    struct prefetch_window *prefetch; /* node/engine/prefetch_window.h; NULL: none. */
     struct session_exec exec;
     bool exec_selects;     /* The last EXEC had a SELECT, which takes effect if it commits. */
     uint8_t exec_database; /* The database that it selects. */
@@ -126,6 +127,7 @@ struct session {
     struct session_client client;
 
     struct session_forwarding forward;
+    struct session_local_replies local_replies;
     struct session_proxy proxy;
     struct departure departure;
     struct wait_state wait;

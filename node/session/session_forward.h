@@ -12,18 +12,31 @@
 
 struct session_forwarding {
     struct pending_queue queue;
-    uint32_t unsent;     /* So many requests at the end of the queue are not sent yet. */
-    uint32_t epoch;      /* Grows with every retry: replies of an older one are ignored. */
-    uint64_t number;     /* Of the next request to send in this epoch. */
-    uint64_t answered;   /* Number of the next reply expected in this epoch. */
-    uint64_t node;       /* Where the requests went. */
-    uint64_t moved_ms;   /* When the first of them was sent, or the last reply came. */
-    uint64_t lost_ms;    /* Since when that node is not the leader; 0: it is. */
-    uint64_t losses;     /* forwarding.losses when this epoch began. */
-    uint64_t bytes;      /* Size of the replies received in this epoch. */
-    uint64_t credit;     /* How much of that the leader knows the client to have taken. */
-    uint64_t retry_ms;   /* The requests are not sent again before then; 0: no retry is due. */
-    uint64_t failing_ms; /* Since when the leader rejects the first request; 0: it does not. */
+    uint32_t unsent;       /* So many requests at the end of the queue are not sent yet. */
+    uint32_t epoch;        /* Grows with every retry: replies of an older one are ignored. */
+    uint64_t number;       /* Of the next request to send in this epoch. */
+    uint64_t answered;     /* Number of the next reply expected in this epoch. */
+    uint64_t node;         /* Where the requests went. */
+    uint64_t moved_ms;     /* When the first of them was sent, or the last reply came. */
+    uint64_t lost_ms;      /* Since when that node is not the leader; 0: it is. */
+    uint64_t losses;       /* forwarding.losses when this epoch began. */
+    uint64_t bytes;        /* Size of the replies received in this epoch. */
+    uint64_t credit;       /* How much of that the leader knows the client to have taken. */
+    uint64_t retry_ms;     /* The requests are not sent again before then; 0: no retry is due. */
+    uint64_t failing_ms;   /* Since when the leader rejects the first request; 0: it does not. */
+    uint32_t select_count; /* Requests with is_select. While there are any, */
+    uint8_t database;      /* this is the database of the first request. */
+    bool is_txn_ahead;     /* The open transaction began behind pending requests. */
+    struct txn *suspended_txn; /* That one, while those are back in the input. */
+};
+
+/* See local_replies.h. */
+struct session_local_replies {
+    struct buf
+        records; /* From `start` on: u8 whether it is a PUBLISH, and the sized request or reply. */
+    uint64_t start;
+    uint32_t count, publish_count;
+    void (*publish)(struct core *core, struct session *session, struct slice request);
 };
 
 /* Zero in all sessions but proxies. */

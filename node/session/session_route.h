@@ -38,7 +38,7 @@ static inline uint64_t session_completed_count(const struct session *session)
     /* A relayed command is still in the input, and has not been counted. */
     const uint64_t forwarded_count = session->head.blocked == NULL ? session->forward.queue.count
                                                                    : 0;
-    return session->command_count - forwarded_count - routed_count;
+    return session->command_count - forwarded_count - routed_count - session->local_replies.count;
 }
 
 /* True if the session runs no command until its client has read some replies. */

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "node/session/traits_access.h"
+#include "node/session/traits_reads.h"
 
 struct eval;
 
@@ -81,6 +82,8 @@ enum command_trait {
     TRAIT_ROUND = 1 << 23,
     /* It reads consumer groups, which can change without a new revision of their stream. */
     TRAIT_READS_GROUPS = 1 << 24,
+    /* A local command that is independent of the data commands before it (node/server/run_ahead.h). */
+    TRAIT_RUNS_AHEAD = 1 << 25,
     /* ACL categories and permissions. */
     /* Only in @admin and @dangerous, so that no category of an application grants it. */
     TRAIT_OPERATOR = 1 << 15,
@@ -208,6 +211,7 @@ struct command {
     /* Rarely used traits. */
     uint8_t value_arg;     /* The argument that becomes the value of the first key; 0: none. */
     uint8_t key_count_arg; /* The argument that gives the number of keys after it; 0: none. */
+    struct command_reads reads;
     enum command_query query;
     enum command_kind kind;
     uint32_t traits; /* enum command_trait */

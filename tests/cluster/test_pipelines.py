@@ -4,6 +4,7 @@
 import socket
 import unittest
 
+import faultio
 import harness
 from harness import Client, Cluster, Lost
 
@@ -115,6 +116,40 @@ class Unread(unittest.TestCase):
                     client.send_raw(Client.encode(("ECHO", VALUE)) * 100)
                 harness.wait_until("the log", lambda: "keeps sending commands and does not read" in node.log())
                 self.assertEqual(1, info(node, "output_limit_closed"))
+
+
+class Sharing(unittest.TestCase):
+    def test_writes_share_fsyncs_through_a_follower(self):
+        with Cluster() as cluster, cluster.followers()[0].client(30) as client:
+            leader = cluster.leader()
+            before = info(leader, "syncs")
+            commands, replies = [], []
+            for i in range(200):
+                commands += [("SELECT", i % 2), ("MULTI",), ("INCR", "n"), ("EXEC",), ("PUBLISH", "news", i), ("PING",)]
+                replies += ["OK", "OK", "QUEUED", [i // 2 + 1], 0, "PONG"]
+            self.assertEqual(replies, client.pipeline(commands))
+            self.assertLess(info(leader, "syncs") - before, 40)
+
+    def test_cold_values_are_requested_together_with_io_threads(self):
+        with Cluster(1, start=False, io_threads="2", scrub_rate="0") as cluster:
+            node = cluster.nodes[0]
+            faults = faultio.Faults(node)
+            values = [b"%0200d" % i for i in range(8)]
+            node.start().wait_serving()
+            for i, value in enumerate(values):
+                node.call("MSET", f"read:{i}", value, f"unread:{i}", value)
+            node.kill()
+            node.start(environment=faults.environment).wait_serving()
+            before = info(node, "value_reads_background")
+            faults.arm(faultio.READ, faultio.DELAY, 1, 1000)
+            with node.client(60) as client:
+                for i in range(len(values)):
+                    client.send("GET", f"read:{i}")
+                    client.send("EXISTS", f"unread:{i}")
+                self.assertEqual(values[0], client.read())
+                self.assertEqual(len(values), info(node, "value_reads_background") - before)
+                faults.disarm()
+                self.assertEqual(values[1:], [client.read() for _ in range(2 * len(values) - 1)][1::2])
 
 
 if __name__ == "__main__":

@@ -4,9 +4,15 @@
 #include <stdio.h>
 
 #include "node/engine/eval.h"
+#include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
 #include "node/types/string_key.h"
 #include "storage/base/hash.h"
+#include "storage/store_value.h"
+
+#define MGET_GROUP_COUNT 256u
+#define MGET_READ_UNITS 12u /* The system calls for one value. */
 
 #define DIGEST_SIZE 16u
 
@@ -65,34 +71,81 @@ void cmd_getdel(struct eval *eval)
     if (item.exists) eval_delete(eval, eval->args[1], &item);
 }
 
+/* Appends the value of the key at @at to the reply at @begin. False if an error has replaced that reply. */
+static inline bool add_key(struct eval *eval, uint32_t at, uint64_t begin, uint64_t limit)
+{
+    const uint64_t before = eval->out->size;
+    struct item item = eval_find(eval, eval->args[at]);
+    const bool ok = add_value(eval, &item) || eval->waits;
+    const uint64_t size = eval->out->size - begin;
+    /* Other shards may be building large replies too. */
+    if (ok && size <= limit && (size <= MEMORY_SMALL_SIZE || memory_is_available(eval->shard, 0)))
+        return true;
+    if (ok) {
+        eval->out->size = begin;
+        return eval_error(
+            eval, size <= limit
+                      ? MEMORY_OOM_TEXT
+                      : "TOOBIG the reply would be longer than output-limit: request fewer keys");
+    }
+    memmove(eval->out->data + begin, eval->out->data + before, eval->out->size - before);
+    eval->out->size -= before - begin;
+    return false;
+}
+
+/* A job requests the values of a group of keys together, and repeats only that group. */
+static NOINLINE void mget_in_groups(struct eval *eval, uint64_t begin, uint64_t limit)
+{
+    for (uint32_t first = 1; first < eval->count;) {
+        const uint32_t end = eval->count - first < MGET_GROUP_COUNT ? eval->count
+                                                                    : first + MGET_GROUP_COUNT;
+        const uint64_t size = eval->out->size;
+        const uint32_t hits = eval->hits;
+        const uint32_t misses = eval->misses;
+        for (uint32_t at = first; at < end && eval_wants_more(eval); at++) {
+            const uint64_t read_count = store_read_count(eval->shard->store);
+            if (!add_key(eval, at, begin, limit)) return;
+            if (store_read_count(eval->shard->store) != read_count)
+                work_charge_units(&eval->shard->work, MGET_READ_UNITS);
+        }
+        if (!eval->waits) {
+            task_release_values(eval);
+            first = end;
+            continue;
+        }
+        if (eval->session->head.applied_batch != 0) return; /* It waits for more than the disk. */
+        eval->out->size = size;
+        eval->hits = hits;
+        eval->misses = misses;
+        write_set_await_values(eval);
+    }
+}
+
+/* Thousands of reads from files would stall other clients, even if they hit the page cache. Only the leader runs such
+ * a job, and a follower's read must not come to depend on it. */
+static bool mget_needs_job(const struct eval *eval, uint64_t read_count)
+{
+    return eval->whole == NULL && !eval->is_local && eval->count > FETCH_COUNT_MAX &&
+           store_read_count(eval->shard->store) - read_count >= MGET_GROUP_COUNT;
+}
+
 void cmd_mget(struct eval *eval)
 {
     const uint64_t begin = eval->out->size;
     const uint64_t limit = shard_reply_limit(eval->shard);
-    if (!eval_can_read(eval)) return;
+    const uint64_t read_count = store_read_count(eval->shard->store);
+    if (!(write_set_is_promoted(eval) ? write_set_slice_keys(eval) : eval_can_read(eval))) return;
     resp_put_array(eval->out, eval->count - 1);
-    for (uint32_t i = 1; i < eval->count; i++) {
-        const uint64_t before = eval->out->size;
-        struct item item = eval_find(eval, eval->args[i]);
-        const bool ok = add_value(eval, &item) || eval->waits;
-        if (!eval_wants_more(eval)) return;
-        const uint64_t size = eval->out->size - begin;
-        /* Other shards may be building large replies too. */
-        if (ok && size <= limit &&
-            (size <= MEMORY_SMALL_SIZE || memory_is_available(eval->shard, 0)))
-            continue;
-        if (ok) {
-            eval->out->size = begin;
-            eval_error(
-                eval,
-                size <= limit
-                    ? MEMORY_OOM_TEXT
-                    : "TOOBIG the reply would be longer than output-limit: request fewer keys");
-        } else { /* Only the error stays. */
-            memmove(eval->out->data + begin, eval->out->data + before, eval->out->size - before);
-            eval->out->size -= before - begin;
-        }
+    if (eval->is_sliced) {
+        mget_in_groups(eval, begin, limit);
         return;
+    }
+    for (uint32_t at = 1; at < eval->count; at++) {
+        if (!add_key(eval, at, begin, limit) || !eval_wants_more(eval)) return;
+        if (mget_needs_job(eval, read_count)) {
+            write_set_promote(eval);
+            return;
+        }
     }
 }
 

@@ -115,7 +115,8 @@ void txn_count_size(struct core *core, struct txn *txn)
 
 uint64_t txn_counted_size(const struct session *session)
 {
-    return session->txn != NULL ? session->txn->counted : 0;
+    const struct txn *txn = session->txn != NULL ? session->txn : session->forward.suspended_txn;
+    return txn != NULL ? txn->counted : 0;
 }
 
 static const char *no_room(const struct core *core, const struct txn *txn, uint64_t size)
@@ -128,6 +129,18 @@ static const char *no_room(const struct core *core, const struct txn *txn, uint6
 void txn_open(struct session *session)
 {
     txn_of(session)->is_open = true;
+}
+
+void txn_resume(struct session *session)
+{
+    CHECK(session->txn == NULL);
+    session->txn = session->forward.suspended_txn;
+    session->forward.suspended_txn = NULL;
+}
+
+bool txn_has_ordered_local(const struct session *session)
+{
+    return session->txn->has_ordered_local;
 }
 
 void txn_break(struct session *session)
@@ -158,8 +171,10 @@ static COLD void discard_large(struct core *core, struct session *session)
 
 void txn_drop(struct core *core, struct session *session)
 {
+    if (session->forward.suspended_txn != NULL) txn_resume(session);
     struct txn *txn = session->txn;
     if (txn == NULL) return;
+    session->forward.is_txn_ahead = false;
     CHECK(core->sessions->txn_size >= txn->counted);
     CHECK(core->shard->jobs.queued_size >= txn->counted);
 
@@ -223,6 +238,8 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
                                   .arg_count = count,
                                   .is_local = (command->flags & CMD_LOCAL) != 0};
     queued->is_diagnostic = queued->is_local && command->routing == ROUTING_REPLICA;
+    if (queued->is_local)
+        txn->has_ordered_local |= queued->is_diagnostic || !traits_has(command, TRAIT_RUNS_AHEAD);
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;

@@ -88,6 +88,10 @@ uint64_t txn_counted_size(const struct session *session); /* its share of sessio
 uint32_t txn_watches(const struct session *session);
 bool txn_has_key(const struct session *session); /* watched, or of a queued command */
 void txn_open(struct session *session);
+/* Restores forward.suspended_txn. */
+void txn_resume(struct session *session);
+/* True if the open transaction has a local command that must wait for the connection's earlier requests. */
+bool txn_has_ordered_local(const struct session *session);
 /* A command was refused: EXEC will be, too. Nothing happens outside of a transaction. */
 void txn_break(struct session *session);
 /* The transaction ends, and no key is watched any more. */

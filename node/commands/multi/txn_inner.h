@@ -54,6 +54,7 @@ enum txn_stage {
 struct txn {
     bool is_open;
     bool is_broken;
+    bool has_ordered_local; /* See txn_has_ordered_local(). */
     bool writes;
     bool walks;
     bool is_large; /* It does not fit in one request. */

@@ -36,6 +36,7 @@
 #define WORK_WALK_KEYS 10000u         /* About a millisecond. */
 #define WORK_DIGEST_SIZE (256u * MIB) /* About 40 ms. */
 
+#define WORK_COMMANDS_PER_READ 3u /* Beginning a background read. */
 #define WORK_UNITS_PER_COMMAND 4
 #define WORK_STEPS_PER_COMMAND 256u
 #define WORK_ARGS_PER_COMMAND 2u

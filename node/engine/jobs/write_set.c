@@ -188,6 +188,17 @@ void write_set_call(struct eval *eval, void (*function)(struct eval *eval))
     }
 }
 
+void write_set_await_values(struct eval *eval)
+{
+    struct write_set *write_set = eval->write_set;
+    CHECK(eval->is_sliced);
+    eval->waits = false;
+    write_set_leave(write_set);
+    await_retry(write_set);
+    write_set_enter(write_set);
+    write_set_set_time(write_set, eval);
+}
+
 void write_set_work(struct eval *eval, uint64_t units)
 {
     struct write_set *write_set = eval->write_set;

@@ -84,6 +84,8 @@ void write_set_leave(struct write_set *write_set);
 void write_set_call(struct eval *eval, void (*function)(struct eval *eval));
 /* Charges @units to the outer or sliced command @eval, and may pause. The write set is entered. */
 void write_set_work(struct eval *eval, uint64_t units);
+/* Pauses a command with eval.is_sliced until the values that it has requested are here, and clears eval.waits. */
+void write_set_await_values(struct eval *eval);
 /* True if write sets and queued commands fit in transaction-memory-limit and memory-limit with @size more bytes. */
 bool write_set_has_memory(const struct shard *shard, uint64_t size);
 

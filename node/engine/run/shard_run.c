@@ -266,9 +266,7 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
         shard->measures_growth = store_memory(shard->store)->allocated_size >=
                                      shard->memory.watch_size ||
                                  shard->eviction.full != 0 || shard->memory.estimate_search != NULL;
-    const struct fetches *fetches = &shard->fetches;
-    if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
-        turn_fetches(shard);
+    if (fetches_are_due(&shard->fetches)) turn_fetches(shard);
     if (shard->snapshots.oldest != NULL) read_snapshots_turn(shard);
     if (shard->jobs.count > 0 || jobs_have_memory_to_free(&shard->jobs)) jobs_turn(shard);
 }

@@ -8,6 +8,7 @@
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
+#include "node/session/local_replies.h"
 #include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
@@ -73,10 +74,40 @@ static void pop(struct session *session)
     pending_pop(&session->forward.queue);
 }
 
+void forward_note_select(struct session *session, uint8_t database)
+{
+    struct pending_request *request = pending_last(&session->forward.queue);
+    if (session->forward.select_count++ == 0) session->forward.database = session->database;
+    request->is_select = true;
+    request->database = session->database = database;
+}
+
+/* Pops the first request after its reply. */
+static void complete(struct core *core, struct session *session, bool has_failed)
+{
+    struct pending_request *first = pending_at(&session->forward.queue, 0);
+    if (first->is_select) {
+        /* If the leader has denied it, the later requests have stayed in their database. */
+        if (!has_failed) session->forward.database = first->database;
+        if (--session->forward.select_count == 0) session->database = session->forward.database;
+    }
+    if (first->local_count > 0) local_replies_release(core, session, first);
+    pop(session);
+}
+
+static uint8_t first_database(const struct session *session)
+{
+    return session->forward.select_count > 0 ? session->forward.database : session->database;
+}
+
 void forward_drop_all(struct core *core, struct session *session)
 {
     (void)recall(core, session);
-    while (session_is_forwarding(session)) pop(session);
+    while (session_is_forwarding(session)) {
+        local_replies_drop(session, pending_at(&session->forward.queue, 0));
+        pop(session);
+    }
+    session->forward.select_count = 0;
     session->forward.epoch++;
     session->forward.losses = core->forwarding->losses - 1;
     session->forward.retry_ms = 0;
@@ -194,7 +225,7 @@ static void write_forward(const struct core *core, const struct session *session
     buf_u32(out, count);
     buf_u8(out, (uint8_t)(session->protocol | (wants_index ? FORWARD_WANTS_INDEX : 0) |
                           (has_term ? FORWARD_HAS_TERM : 0) |
-                          (uint32_t)session->database << FORWARD_DATABASE_SHIFT));
+                          (uint32_t)first_database(session) << FORWARD_DATABASE_SHIFT));
     if (has_term) buf_u64(out, replica_term(core->shard->replica));
 }
 
@@ -223,12 +254,23 @@ static bool send_small(struct core *core, const struct session *session, struct 
     return true;
 }
 
+/* The leader applies the database of a frame on arrival, also to the requests that it has not executed yet. So no frame
+ * may follow a SELECT until that is answered. */
+static NOINLINE bool awaits_select(const struct session *session)
+{
+    for (uint32_t i = 0; i < session->forward.queue.count - session->forward.unsent; i++) {
+        if (pending_at(&session->forward.queue, i)->is_select) return true;
+    }
+    return false;
+}
+
 /* One frame of requests that are not sent yet. False: none can leave now. */
 static bool send_some(struct core *core, struct session *session, struct peer *peer)
 {
     uint64_t offset = 0;
     uint64_t size = 0;
     struct fragment_lane *lane = peer_lane(peer, WIRE_FORWARD);
+    if (session->forward.select_count > 0 && awaits_select(session)) return false;
     const uint32_t count = sendable(session, &offset, &size);
     const bool is_big = size > FORWARD_FRAME_SIZE_MAX;
     if (count == 0) { /* A frame without a request would be an error. */
@@ -303,8 +345,13 @@ static void answer_own(struct core *core, struct session *session, const char *e
     while (session_is_forwarding(session)) {
         const struct pending_request *first = pending_at(&session->forward.queue, 0);
         if (first->answer == SESSION_ASK && error == NULL) break;
-        if (pending_fail(core, session, first, error)) {
-            pop(session);
+        if (first->is_select) { /* It needs no leader, and the client's next commands rely on it. */
+            resp_put_simple(&session->out, "OK");
+            session_add_wait(session, (struct session_wait){0});
+            sessions_mark_dirty(core, session);
+            complete(core, session, false);
+        } else if (pending_fail(core, session, first, error)) {
+            complete(core, session, true);
         } else {
             forward_drop_all(core, session);
         }
@@ -337,7 +384,18 @@ static void take_back(struct core *core, struct session *session)
             resp_put_command(&in, &name, 1);
             if (forward->answer == SESSION_UNCERTAIN) core->stats.uncertain_total++;
         }
+        local_replies_return(session, pending_at(&session->forward.queue, 0), &in);
         pop(session);
+    }
+    session->database = first_database(session);
+    session->forward.select_count = 0;
+    /* The requests must not become part of a transaction that began after them. */
+    if (session->forward.is_txn_ahead && session->txn != NULL) {
+        const struct slice name = slice_text(LOCAL_REPLIES_RESUME);
+        resp_put_command(&in, &name, 1);
+        session->returned_count++;
+        session->forward.suspended_txn = session->txn;
+        session->txn = NULL;
     }
     session_unread(session, &in);
     session->begun_ms = 0;
@@ -531,10 +589,11 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
             take_moved(core, session, reply);
             return OK;
         }
-        if (reply.size > 0 && reply.data[0] == '-' && withholds(core, session, reply)) return OK;
+        const bool is_error = reply.size > 0 && reply.data[0] == '-';
+        if (is_error && withholds(core, session, reply)) return OK;
         if (!take_reply(core, session, reply, count == 1 ? frame->owner : NULL, index))
             return ERR_CORRUPT;
-        pop(session);
+        complete(core, session, is_error);
         session->forward.answered++;
         session->forward.moved_ms = core->now_ms;
         core->forwarding->heard_ms = core->now_ms;

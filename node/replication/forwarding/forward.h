@@ -79,6 +79,8 @@ struct pending_request *forward_add(struct core *core, struct session *session, 
                                     struct slice request);
 /* Queues the error @answer behind the forwarded requests. */
 void forward_refuse(struct session *session, enum session_answer answer);
+/* The last request is a SELECT of @database, in which the next commands of @session run. */
+void forward_note_select(struct session *session, uint8_t database);
 /* Sends what was queued, and what is due to be sent again. */
 void forward_flush(struct core *core);
 /* The user of @session has changed while requests are outstanding: the leader is sent its login again. */

@@ -32,6 +32,7 @@ enum router_result {
     ROUTER_DIRECT, /* Core 0 executes the command. Nothing routed is pending. */
     ROUTER_DONE,   /* The command is sent or answered. */
     ROUTER_LATER,
+    ROUTER_BEHIND, /* Core 0 would execute the command, but routed ones are pending. */
 };
 
 /* Takes the head command of a client, which has passed the ACL check. With head.is_wrong_shard, the result is

@@ -19,7 +19,7 @@
 
 static enum router_result direct(const struct session *session)
 {
-    return session_is_routing(session) ? ROUTER_LATER : ROUTER_DIRECT;
+    return session_is_routing(session) ? ROUTER_BEHIND : ROUTER_DIRECT;
 }
 
 /* Replies with an error, and aborts an open transaction. */
@@ -104,9 +104,10 @@ static NOINLINE bool stays(struct core *core, const struct session *session,
 static bool prefers_direct(const struct router *router, const struct session *session,
                            const struct call *call)
 {
-    if ((call->command->flags & (CMD_BLOCKS | CMD_ALONE)) != 0 || session->head.blocked != NULL ||
-        tracking_of(session) != NULL)
-        return true;
+    if (session->head.blocked != NULL || tracking_of(session) != NULL) return true;
+    if ((call->command->flags & (CMD_BLOCKS | CMD_ALONE)) != 0)
+        return call->command->kind != COMMAND_TRANSACTION || !session_is_routing(session) ||
+               txn_large_is_running(session);
     if (session_is_routing(session)) return false;
     /* A direct command without a reply leaves nothing that a later routed one could wait for. */
     const bool is_alone = session_input(session) == call->request.size &&
@@ -120,7 +121,7 @@ static NOINLINE enum router_result to_node(struct router *router, struct session
 {
     if (call->command->routing == ROUTING_CURSOR)
         return router_cursor_dispatch(router, session, call);
-    if (session_is_routing(session)) return ROUTER_LATER;
+    if (session_is_routing(session)) return ROUTER_BEHIND;
     if (session->route != NULL && cmd_txn_begins(call->command)) {
         struct router_client *client = router_client_of(router, session);
         if (router_handoff_takes(client, call, client->handoff.shard)) return ROUTER_LATER;

@@ -185,7 +185,7 @@ static void ask(struct router *router, uint64_t shards)
 /* True once the last fenced write has a reply that a loss of leadership cannot take back. */
 static bool is_answered(const struct session *session)
 {
-    const uint64_t pending_count = session->forward.queue.count +
+    const uint64_t pending_count = session->forward.queue.count + session->local_replies.count +
                                    (session->route != NULL ? session->route->pending_count : 0);
     return tracking_number(session) > session->replies.fence_number + pending_count &&
            (session->wait_count == 0 || !session->client.may_be_worker);

@@ -10,6 +10,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/forwarding/relay.h"
 #include "node/runtime/context.h"
+#include "node/session/local_replies.h"
 #include "node/session/sessions.h"
 #include "node/sharding/router/router_split.h"
 #include "node/sharding/router/txn_large.h"
@@ -49,7 +50,9 @@ static NOINLINE void end_special(struct router_client *client)
 
 void router_queue_pop(struct router_client *client)
 {
-    detach(client, router_request_at(client, 0));
+    struct pending_request *first = router_request_at(client, 0);
+    if (first->local_count > 0) local_replies_release(client->router->core, client->session, first);
+    detach(client, first);
     pending_pop(&client->route.queue);
     client->route.pending_count--;
     if (client->is_exclusive) end_special(client);
@@ -58,7 +61,10 @@ void router_queue_pop(struct router_client *client)
 NOINLINE void router_queue_clear(struct router_client *client)
 {
     if (client->reads != NULL) router_reads_end(client);
-    while (client->route.queue.count > 0) router_queue_pop(client);
+    while (client->route.queue.count > 0) {
+        local_replies_drop(client->session, router_request_at(client, 0));
+        router_queue_pop(client);
+    }
     pending_close(&client->route.queue);
 }
 
@@ -249,6 +255,8 @@ static struct pending_request *push_call(struct router_client *client, const str
     request->slot = target.slot;
     request->database = target.database;
     request->kind = (uint8_t)kind;
+    request->is_special = kind != REQUEST_EXEC &&
+                          (call->command->flags & (CMD_HERE | CMD_ALONE)) != 0;
     request->is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
     request->retry = (uint8_t)pending_retry_of(call->command);
     client->version = client->router->version;
@@ -316,7 +324,10 @@ bool router_queue_add(struct router_client *client, const struct call *call, str
 void router_refuse(struct session *session, enum session_answer answer)
 {
     CHECK(session_is_routing(session));
-    push((struct router_client *)session->route, (struct slice){0})->answer = (uint8_t)answer;
+    struct pending_request *request = push((struct router_client *)session->route,
+                                           (struct slice){0});
+    request->answer = (uint8_t)answer;
+    request->is_special = true; /* It may follow a WATCH. */
 }
 
 /* ---- replies ---------------------------------------------------------------------------------- */

@@ -3,10 +3,12 @@
 #include <stdio.h>
 
 #include "node/commands/getkeys.h"
+#include "node/engine/slots/ownership.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "storage/base/check.h"
 
 #define COPY_SIZE_MAX (1024u * MIB)
+#define DECLARED_SIZE_MAX (128u * KIB)
 
 /* When a command needs its plan. Otherwise it runs on the one owner of its keys. */
 enum need {
@@ -230,12 +232,38 @@ bool planner_take_number(struct planner *planner, uint64_t shard, uint64_t *numb
     return true;
 }
 
+/* A participant gets the calls of a script one at a time, so the first one brings the keys that it may prefetch. */
+static struct slice declared_keys(struct planner *planner, uint64_t shard)
+{
+    const struct eval *job = planner->job;
+    uint32_t count = 0;
+    if (job->command->kind != COMMAND_SCRIPT || (planner->hinted & TWOPC_BIT(shard)) != 0)
+        return (struct slice){0};
+    planner->hinted |= TWOPC_BIT(shard);
+
+    const struct getkeys_run keys = getkeys_movable(job->command, job->args, job->count);
+    planner->data.size = 0;
+    for (uint64_t at = keys.first, size = 0; at < keys.end; at++) {
+        const struct slice key = job->args[at];
+        size += sizeof(uint32_t) + key.size;
+        if (size > DECLARED_SIZE_MAX) break;
+        const uint32_t slot = slot_rules_place(ownership_rules(job->shard, job->selected), key);
+        if (key.size == 0 || ownership_hint(job->shard, job->selected, slot) != shard) continue;
+        buf_sized(&planner->data, key);
+        count++;
+    }
+    /* Two keys are longer than a reply limit, which is the other meaning of the data. */
+    return count > 1 ? buf_slice(&planner->data) : (struct slice){0};
+}
+
 void planner_forward(struct planner *planner, uint64_t shard)
 {
     struct slice reply;
     planner_add_args(planner, planner->part->args, planner->part->count);
     /* No other shard builds a part of this reply. */
-    send_as_it_is(planner, shard, (struct operation){.database = planner->part->selected});
+    send_as_it_is(planner, shard,
+                  (struct operation){.database = planner->part->selected,
+                                     .data = declared_keys(planner, shard)});
     planner_finish_early(planner);
     if (planner_take(planner, shard, &reply)) planner_reply(planner, reply);
 }

@@ -27,7 +27,7 @@
 #define PENDING_COUNT_MAX 256u /* Scripts that one job stores. */
 #define PENDING_SIZE_MAX (4u * MIB)
 #define SPARE_SIZE_MAX (2u * MIB) /* Of a machine that is kept for the next distributed job. */
-#define FETCHES_MAX 4u            /* Each fetch restarts the script. */
+#define FETCHES_MAX 4u            /* Restarts that are expensive or get no further. */
 
 static bool is_library(const struct eval_script *script)
 {
@@ -241,13 +241,24 @@ static bool ensure_compiled(struct eval *eval, const struct eval_script *script)
     return ok;
 }
 
-/* Call after a rollback. True if the script will be restarted as a job. */
-static bool promote_to_job(struct eval *eval)
+/* Each miss restarts the script. Few scripts can run as jobs at once, so restarts continue as long as they are cheap
+ * and get further. A script that reads random keys may never do so. */
+static bool has_restarted_enough(const struct eval *eval, const struct eval_script_run *run)
 {
     struct head *head = &eval->session->head;
-    const bool is_long = eval->waits
-                             ? fetch_waits(head->fetch) && ++head->task.fetches > FETCHES_MAX
-                             : eval->overflows || work_is_exceeded(&eval->shard->work);
+    const int64_t slice_units = eval->shard->config->slice_units;
+    const int64_t units = INLINE_SLICES * slice_units - eval->shard->work.work_left;
+    if (!fetch_waits(head->fetch)) return false;
+    if (units < slice_units / 2 && fetch_note_progress(head->fetch, run->call_count)) return false;
+    return ++head->task.fetches > FETCHES_MAX;
+}
+
+/* Call after a rollback. True if the script will be restarted as a job. */
+static bool promote_to_job(struct eval *eval, const struct eval_script_run *run)
+{
+    struct head *head = &eval->session->head;
+    const bool is_long = eval->waits ? has_restarted_enough(eval, run)
+                                     : eval->overflows || work_is_exceeded(&eval->shard->work);
     if (!is_long || (eval->waits && head->task.is_unsliced)) return false;
     write_set_promote(eval);
     return true;
@@ -296,7 +307,7 @@ static void run_inline(struct eval *eval, const struct eval_script *script)
     } else {
         eval_rollback(eval, &mark);
         eval->out->size = begin;
-        const bool will_retry = (is_top_level && promote_to_job(eval)) || eval->waits;
+        const bool will_retry = (is_top_level && promote_to_job(eval, &run)) || eval->waits;
         /* A transaction that exceeds its limits is rolled back as a whole. */
         if (!will_retry && (is_top_level || !eval->overflows)) reply_aborted(eval, &run, end);
     }

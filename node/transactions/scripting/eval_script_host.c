@@ -192,6 +192,7 @@ static void note_rejection(struct eval_script_run *run, const struct eval *part)
 
 static void run_on_keys(struct eval_script_run *run, struct eval *part)
 {
+    run->call_count++;
     if (part->session->client.is_tracking) cmd_tracking_note_script_call(run->whole, part);
     if (run->write_set == NULL) {
         eval_part_run(part);

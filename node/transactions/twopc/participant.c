@@ -8,6 +8,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/locks/lock_queue.h"
+#include "node/engine/prefetch_window.h"
 #include "node/engine/session_head.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
@@ -63,6 +64,7 @@ static void destroy(struct participant *participant)
     twopc_link_close(&participant->link);
     buf_close(&participant->record);
     buf_close(&participant->args);
+    buf_close(&participant->script_keys);
     mem_free(participant);
 }
 
@@ -350,7 +352,13 @@ static void run_job(struct eval *job)
     struct operation operation = next_operation(participant, job);
     for (; operation.kind < OPERATION_PREPARE; operation = next_operation(participant, job)) {
         session->is_unrestricted = (operation.flags & OPERATION_RESTRICTED) == 0;
+        participant->operation = operation;
+        if (operation.kind == OPERATION_CALL && operation.data.size > sizeof(uint64_t) &&
+            participant->script_keys.size == 0)
+            buf_append(&participant->script_keys, operation.data.data, operation.data.size);
         operation_run(write_set, &operation, &participant->link.out);
+        participant->operation = (struct operation){0};
+        session->command_count++;
         if (operation.kind == OPERATION_CALL && (operation.flags & OPERATION_WAITS) != 0)
             add_waiter(participant, &operation);
         if (operation.kind == OPERATION_LOCK || operation.kind == OPERATION_FLUSH)
@@ -359,6 +367,7 @@ static void run_job(struct eval *job)
             participant->release_ms = job->core->now_ms + get_u64(operation.data.data);
         if (job_reads_snapshot(job->job)) participant->release_ms = 0;
     }
+    prefetch_window_close(session);
     job_snapshot_end(job->job);
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;
@@ -426,6 +435,8 @@ static void run(struct participant *participant)
         if (participant->is_batch) commandstats_slice_end(shard->core, participant->session);
         shard->jobs.is_hit = false;
         if (participant->is_voting) distributed_unpark(shard->core, participant->session);
+        if (job_of(participant) != NULL && fetch_waits(participant->session->head.fetch))
+            participant_prefetch(participant);
         if (job_of(participant) != NULL) return;
     }
     fail(participant, failure_of(participant));

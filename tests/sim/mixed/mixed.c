@@ -40,6 +40,7 @@ static void choose_features(struct mixed *mixed)
     *features = (struct mixed_features){.has_faults = mixed_one_in(mixed, 2),
                                         .has_drift = options->leases};
     features->migrates = options->shards && mixed_one_in(mixed, 2);
+    features->is_cold = options->seed % 5 == 2 && !options->races;
     features->has_index_limit = mixed_one_in(mixed, 6);
     features->is_ordered = !mixed_one_in(mixed, 3) || !options->shards;
     features->sweeps = options->shards && (features->has_faults || features->migrates);
@@ -120,6 +121,7 @@ static void choose_thresholds(struct mixed *mixed)
         config->memory_size = chosen.memory_size;
         /* Some nodes evict from their value caches all the time. */
         if ((sim->options.seed + i) % 3 == 0) config->max_cache_memory = 64 * KIB;
+        if (mixed->features.is_cold) config->max_cache_memory = 0;
         config->snapshot_size_max = chosen.snapshot_size_max;
         config->max_value_size = MIB;
         config->once_retention_ms = 1000;

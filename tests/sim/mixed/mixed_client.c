@@ -1,7 +1,9 @@
 /* mixed_client.c - the connections of the mixed workload: sends pipelines, and records their replies. */
 #include <stdio.h>
 
+#include "node/server/core.h"
 #include "node/session/session.h"
+#include "storage/store_inner.h"
 #include "tests/sim/mixed/mixed_inner.h"
 
 #define HEALTHY_PATIENCE_MS 10000u
@@ -163,9 +165,22 @@ static void add_simple_pipeline(struct mixed_client *client)
     while (left-- > 0) (void)mixed_request_random(client, style);
 }
 
+/* All data of a run would fit in the tails of the logs. */
+static void evict_tails(const struct sim *sim)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        struct store *store = node->core != NULL ? core_store(node->core) : NULL;
+        if (store == NULL || store_applied_index(store) < store_last_index(store)) continue;
+        const uint64_t size_max = store->log.tail.size_max;
+        tail_resize(&store->log.tail, 0);
+        tail_resize(&store->log.tail, size_max);
+    }
+}
+
 static void send_next(struct mixed_client *client)
 {
     struct mixed *mixed = client->mixed;
+    if (mixed->features.is_cold) evict_tails(mixed->sim);
     begin_pipeline(client);
     if (client->session->conn == NULL ||
         (client->watch == NULL && mixed_one_in(mixed, mixed->features.spans_deadlines ? 12 : 60))) {

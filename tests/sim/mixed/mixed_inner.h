@@ -26,6 +26,7 @@ enum mixed_links { LINKS_FAST, LINKS_DISTANT, LINKS_UNEVEN };
 struct mixed_features {
     bool has_faults, migrates, has_drift, has_index_limit;
     bool is_ordered;   /* A pipeline takes effect in the order sent, and not only on each key. */
+    bool is_cold;      /* Most values are only on the disk, so commands prefetch. */
     bool publishes;    /* See mixed_message.c. */
     bool stalls;       /* See mixed_stall.c. */
     bool sweeps;       /* See mixed_sweep.c. */

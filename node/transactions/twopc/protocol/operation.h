@@ -18,7 +18,8 @@
 enum operation_kind {
     /* These have a result. */
     /* The arguments are a command. A nonzero number, which 0.3 ignores, requests its execution time. The data,
-     * which 0.3 ignores too, is empty or a u64: a lower limit for the reply, or OPERATION_REPLY_SHARE. */
+     * which 0.3 ignores too, is empty or a u64: a lower limit for the reply, or OPERATION_REPLY_SHARE. Longer data,
+     * which 0.5 ignores, has the sized keys that a script has declared in this shard, for prefetching. */
     OPERATION_CALL,
     /* The same, with the imports in the data. A nonzero number is the position of a key whose EXPORT it returns. */
     OPERATION_CALL_WITH,

@@ -1,0 +1,24 @@
+/* run_ahead.h - decides which local commands may run while earlier requests of their connection are pending on another
+ * node or shard. If they waited, the writes behind them could not share a commit with those ahead.
+ *
+ * Such a command must not depend on the pending requests, nor change how those run if they are sent again. Its reply
+ * keeps its place (node/session/local_replies.h). */
+#ifndef KV_SERVER_RUN_AHEAD_H
+#define KV_SERVER_RUN_AHEAD_H
+
+#include "node/commands/call.h"
+
+struct core;
+
+/* True if another local reply can be attached to the pending requests of @session. */
+bool run_ahead_is_possible(struct core *core, struct session *session);
+/* True if the valid @call may also be executed now, or queued if a transaction is open. */
+bool run_ahead_admits(struct core *core, struct session *session, const struct call *call);
+/* Attaches a PUBLISH to the pending requests. False: it must wait for them in the input. */
+bool run_ahead_publish(struct core *core, struct session *session, const struct call *call);
+/* Forwards a SELECT behind the pending requests. False: likewise. */
+bool run_ahead_select(struct core *core, struct session *session, const struct call *call);
+/* True if @call could publish a message, which must not overtake an attached PUBLISH. */
+bool run_ahead_may_publish(const struct call *call);
+
+#endif
