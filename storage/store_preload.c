@@ -7,6 +7,7 @@
 #define PERIOD_SIZE (4u * MIB)
 #define READ_SIZE_MIN (4u * KIB)
 #define STEP_IDS 64u
+#define STEP_SIZE (256u * KIB)
 
 STATIC_CHECK(HASHDIR_CURSOR_BITS == 48, "the hash in a key id is a scan cursor");
 
@@ -86,8 +87,17 @@ static void load(struct store *store, const struct keydir_entry *entry, struct s
             store_cache_put(store, info.place, put);
         return;
     }
-    preload->read_count++;
-    store_read_begin(store, entry, (struct disk_flow){.id = preload, .is_background = true}, read);
+
+    /* What the page cache has need not wait for the scheduler. The store notes corruption by itself. */
+    struct slice stored;
+    const uint64_t miss_count = store->tail_misses;
+    const enum err err = store_value_now(store, entry, &stored);
+    if (err == OK) CHECK(stored.data == store->scratch.data + EFFECT_HEADER_SIZE + info.key.size);
+    if (err == OK) store_cache_put(store, info.place, buf_slice(&store->scratch));
+    if (err == ERR_AGAIN)
+        store_read_begin(store, entry, (struct disk_flow){.id = preload, .is_background = true},
+                         read);
+    preload->read_count += store->tail_misses - miss_count;
 }
 
 NOINLINE void store_preload_turn(struct store *store, uint64_t now_ms)
@@ -101,9 +111,11 @@ NOINLINE void store_preload_turn(struct store *store, uint64_t now_ms)
         if (preload->reads[slot].is_done) finish(store, &preload->reads[slot]);
     }
 
+    const uint64_t step_end = preload->period_size + STEP_SIZE;
     for (uint32_t i = 0; i < STEP_IDS && preload->next_offset < preload->ids.size; i++) {
         const uint32_t slot = idle_slot(preload);
         if (slot == STORE_PRELOAD_DEPTH || preload->period_size >= PERIOD_SIZE) return;
+        if (preload->period_size >= step_end) return;
         const struct keydir_entry *entry = find_key(
             store, get_u64(preload->ids.data + preload->next_offset));
         preload->next_offset += sizeof(uint64_t);

@@ -149,6 +149,7 @@ static uint64_t transfer_delay_ms(uint64_t read_ms)
     sim->nodes[old].disk.cold_percent = 0;
     for (uint32_t i = 1; i < NODES; i++) {
         struct sim_disk *disk = &sim->nodes[(old + i) % NODES].disk;
+        disk->cold_percent = 100;
         disk->latency_min = disk->latency_max = read_ms * SIM_MS;
     }
     for (uint32_t i = 0; i < 2; i++) (void)read_all(sim, 1);
