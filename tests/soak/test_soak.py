@@ -23,7 +23,9 @@ from workloads import WORKLOADS
 
 QUIET_SECONDS = 10  # Between two faults. Latency is measured here.
 # The log and the archive reach their final size within the first third of the shortest run.
-OPTIONS = {"segment_size": "4mb", "retention": "16mb", "memory_limit": "1gb", "autopilot": "on", "insecure": "yes"}
+# The value cache is capped, so that its growth neither looks like a leak nor hides one.
+OPTIONS = {"segment_size": "4mb", "retention": "16mb", "memory_limit": "1gb", "autopilot": "on", "insecure": "yes",
+           "max_cache_memory": "8mb"}
 ARCHIVE_KEEP = "1m"
 
 
