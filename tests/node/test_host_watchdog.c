@@ -257,3 +257,15 @@ TEST(host_watchdog, a_thread_counts_as_stuck_until_it_continues)
     EXPECT_EQ(ending.code, 0);
     EXPECT_TRUE(ending.ms > LIMIT_MS);
 }
+
+TEST(host_watchdog, short_disk_calls_add_up)
+{
+    for (uint32_t i = 0; i < 5; i++) {
+        EXPECT_TRUE(host_watchdog_begin_disk("data", "a read"));
+        sleep_ms(2);
+        host_watchdog_end_disk();
+    }
+    EXPECT_LT(9, host_watchdog_take_disk_wait_ms());
+    sleep_ms(2);
+    EXPECT_EQ(host_watchdog_take_disk_wait_ms(), 0);
+}

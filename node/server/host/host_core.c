@@ -191,8 +191,9 @@ static void measure(struct host_core *host, uint64_t due_ms)
     const uint64_t busy_ms = spent_us / 1000;
     host->net.net.polled_us += polled_us;
     if (host->busy_us != 0) core_note_busy(host->core, worked_us);
+    const uint64_t disk_ms = host_watchdog_take_disk_wait_ms();
     if (host->busy_us != 0 && turn_ms > busy_ms) {
-        core_note_blocked(host->core, turn_ms - busy_ms, host_watchdog_take_disk_stall());
+        core_note_blocked(host->core, turn_ms - busy_ms, 2 * disk_ms >= turn_ms - busy_ms);
     }
     host->busy_us = busy_us;
 }

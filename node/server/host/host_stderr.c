@@ -10,8 +10,10 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "node/server/host/host_watchdog.h"
+
 static int handle = STDERR_FILENO;
-static bool is_socket;
+static bool is_socket, is_file;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the variables below */
 static bool is_stuck;                                    /* the last line was not written */
 static bool is_torn;                                     /* the last line was written in part */
@@ -22,6 +24,7 @@ void host_stderr_open(void)
     struct stat status;
     if (handle != STDERR_FILENO || fstat(STDERR_FILENO, &status) != 0) return;
     is_socket = S_ISSOCK(status.st_mode);
+    is_file = S_ISREG(status.st_mode);
     if (!S_ISFIFO(status.st_mode) && isatty(STDERR_FILENO) == 0) return;
     /* A reopened descriptor has its own flags. If another user owns the file, poll() alone must suffice. */
     const int own = open("/proc/self/fd/2", O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
@@ -60,11 +63,13 @@ static size_t write_all(const char *text, size_t size)
 
 bool host_stderr_write(const char *line, size_t size)
 {
+    const uint64_t begin_ns = uv_hrtime();
     (void)pthread_mutex_lock(&lock);
     if (is_torn) is_torn = write_all("\n", 1) == 0;
     const size_t done = is_torn ? 0 : write_all(line, size);
     is_torn = is_torn || (done > 0 && done < size);
     is_stuck = done < size;
     (void)pthread_mutex_unlock(&lock);
+    if (is_file) host_watchdog_add_disk_wait(begin_ns);
     return done == size;
 }

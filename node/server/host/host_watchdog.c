@@ -53,9 +53,9 @@ struct watched {
     _Atomic(const char *) disk_path, disk_call; /* The call is NULL between two calls. */
     void (*_Atomic task)(void *argument);
     void *task_argument;
+    uint64_t disk_begin_ns, disk_wait_ns;
 
     /* Written by the watchdog. */
-    _Atomic bool has_disk_stall;
     _Atomic enum host_verdict verdict;
     uint64_t aborted_ms; /* The time since the verdict. */
     struct stall stall;
@@ -130,6 +130,7 @@ bool host_watchdog_begin_disk(const char *path, const char *what)
 {
     host_watchdog_note_progress();
     if (self.disk_call != NULL) return false;
+    self.disk_begin_ns = uv_hrtime();
     atomic_store_explicit(&self.disk_path, path, memory_order_release);
     atomic_store_explicit(&self.disk_call, what, memory_order_release);
     return true;
@@ -139,11 +140,19 @@ void host_watchdog_end_disk(void)
 {
     host_watchdog_note_progress();
     atomic_store_explicit(&self.disk_call, NULL, memory_order_release);
+    host_watchdog_add_disk_wait(self.disk_begin_ns);
 }
 
-bool host_watchdog_take_disk_stall(void)
+void host_watchdog_add_disk_wait(uint64_t begin_ns)
 {
-    return atomic_exchange(&self.has_disk_stall, false);
+    self.disk_wait_ns += uv_hrtime() - begin_ns;
+}
+
+uint64_t host_watchdog_take_disk_wait_ms(void)
+{
+    const uint64_t wait_ms = self.disk_wait_ns / 1000000;
+    self.disk_wait_ns = 0;
+    return wait_ms;
 }
 
 void host_watchdog_sample_with(int number, bool (*is_in_request)(const void *context),
@@ -285,7 +294,6 @@ static bool look(struct watched *watched, uint64_t step_ms)
     }
     stall->age_ms += step_ms;
     measure_cpu(watched, step_ms);
-    if (disk_call != NULL && stall->age_ms >= STALL_MS) watched->has_disk_stall = true;
 
     const uint64_t long_ms = (uint64_t)watchdog.limit_ms * HOST_WATCHDOG_LONG_FACTOR;
     const bool is_patient = activity == HOST_BACKGROUND || activity == HOST_OPTIONAL;

@@ -50,8 +50,10 @@ void host_watchdog_run_loop(uv_loop_t *loop, uv_timer_t *timer);
  * such call, and host_watchdog_end_disk() must then be skipped. */
 bool host_watchdog_begin_disk(const char *path, const char *what);
 void host_watchdog_end_disk(void);
-/* True if a disk call has blocked the thread noticeably since the last query. */
-bool host_watchdog_take_disk_stall(void);
+/* Counts the time since @begin_ns of uv_hrtime() as a wait for a disk, for a file outside the data directory. */
+void host_watchdog_add_disk_wait(uint64_t begin_ns);
+/* Returns the time that this thread has spent in disk calls since the last query. */
+uint64_t host_watchdog_take_disk_wait_ms(void);
 
 /* From now on, the thread gets the signal @number repeatedly while it computes without progress, or sleeps without
  * progress while @is_in_request(@context) holds. The watchdog's thread calls that function. @number 0: no longer. */
