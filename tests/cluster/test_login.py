@@ -318,6 +318,20 @@ class Audit(unittest.TestCase):
             # The key was set by the same log entry as the last flush, and later.
             self.assertIn(client.call("KV.GET", "k")[1] - recorded()[-1]["revision"], range(1, 100))
 
+    def test_a_hung_audit_file_delays_no_client_and_loses_no_line(self):
+        with Cluster(1, start=False, requirepass=ROOT) as cluster:
+            node = cluster.nodes[0]
+            faults = faultio.Faults(node)
+            node.options["audit"] = path = pathlib.Path(f"{node.data}.audit")
+            node.start(environment=faults.environment)
+            wait_for(node, (ROOT,), "OK", "SET", "k", 1)
+            faults.arm(faultio.WRITE, faultio.HANG, name=".audit")
+            for number in range(3):
+                self.assertEqual("OK", as_user(node, (ROOT,), "ACL", "SETUSER", f"late{number}"))
+            self.assertNotIn("late0", path.read_text())
+            faults.disarm()
+            wait_until("the lines are written", lambda: all(f"late{n}" in path.read_text() for n in range(3)))
+
     def test_lines_that_a_full_disk_refuses_go_to_the_log(self):
         with Cluster(1, start=False, audit="/dev/full", requirepass=ROOT) as cluster:
             node = cluster.nodes[0].start()

@@ -3,11 +3,28 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_thread.h"
 #include "storage/base/bytes.h"
+#include "storage/base/check.h"
+
+#define QUEUE_SIZE_MAX (4u * MIB)
+#define START_WAIT_MS 100u /* For the writer to get a CPU. */
+#define WRITE_WAIT_MS 2u   /* For a write that only reaches the page cache. */
+#define EXIT_WAIT_MS 2000u
+
+/* The lines on their way to the writer thread. */
+static struct {
+    pthread_mutex_t mutex;
+    uv_cond_t changed;
+    struct buf lines;
+    uint64_t queued_count, taken_count, written_count;
+    bool has_writer;
+} queue = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the variables below */
 static int file = STDERR_FILENO;
@@ -39,6 +56,95 @@ static uint64_t write_all(int to, struct slice bytes)
     return done;
 }
 
+static void write_line(struct slice line)
+{
+    (void)pthread_mutex_lock(&lock);
+    if (is_torn) is_torn = write_all(file, slice_text("\n")) == 0;
+    const uint64_t done = is_torn ? 0 : write_all(file, line);
+    if (done < line.size && file != STDERR_FILENO) {
+        if (!is_failing)
+            host_log_printf(
+                3, "audit_failed",
+                "audit: the file cannot be written: %s; writing audit records to standard error",
+                strerror(errno));
+        is_torn = is_torn || done > 0;
+        (void)write_all(STDERR_FILENO, line);
+    }
+    is_failing = done < line.size;
+    (void)pthread_mutex_unlock(&lock);
+}
+
+static void run_writer(void *unused)
+{
+    (void)unused;
+    (void)pthread_mutex_lock(&queue.mutex);
+    for (;;) {
+        while (queue.lines.size == 0) uv_cond_wait(&queue.changed, &queue.mutex);
+        struct buf lines = queue.lines;
+        queue.lines = (struct buf){0};
+        queue.taken_count = queue.queued_count;
+        (void)pthread_mutex_unlock(&queue.mutex);
+
+        host_watchdog_set(HOST_OPTIONAL);
+        for (struct reader reader = reader_of(buf_slice(&lines)); reader.at != reader.end;)
+            write_line(reader_sized(&reader));
+        host_watchdog_set(HOST_IDLE);
+        buf_close(&lines);
+
+        (void)pthread_mutex_lock(&queue.mutex);
+        queue.written_count = queue.taken_count;
+        uv_cond_broadcast(&queue.changed);
+    }
+}
+
+/* Waits until @count lines are written, or for @limit_ms. The caller holds the mutex. */
+static void await_written(uint64_t count, uint64_t limit_ms)
+{
+    const uint64_t end_ns = uv_hrtime() + limit_ms * 1000000;
+    for (uint64_t now_ns; queue.written_count < count && (now_ns = uv_hrtime()) < end_ns;)
+        (void)uv_cond_timedwait(&queue.changed, &queue.mutex, end_ns - now_ns);
+}
+
+static void flush_at_exit(void)
+{
+    (void)pthread_mutex_lock(&queue.mutex);
+    await_written(queue.queued_count, EXIT_WAIT_MS);
+    (void)pthread_mutex_unlock(&queue.mutex);
+}
+
+static void start_writer(void)
+{
+    uv_thread_t thread;
+    CHECK(uv_cond_init(&queue.changed) == 0);
+    if (host_thread_create(&thread, "audit", HOST_THREAD_DISK_STACK_SIZE, run_writer, NULL) != 0)
+        return;
+    (void)pthread_detach(thread);
+    (void)atexit(flush_at_exit);
+    queue.has_writer = true;
+}
+
+/* Returns false if the queue is full. */
+static bool enqueue(struct slice line)
+{
+    (void)pthread_mutex_lock(&queue.mutex);
+    const bool fits = queue.lines.size < QUEUE_SIZE_MAX;
+    bool waits = queue.written_count == queue.queued_count;
+    if (fits) {
+        buf_sized(&queue.lines, line);
+        queue.queued_count++;
+        uv_cond_broadcast(&queue.changed);
+    }
+
+    /* While the disk keeps up, a record is written before the reply to its command, and survives a crash. */
+    const uint64_t count = queue.queued_count;
+    for (uint32_t waited_ms = 0; waits && waited_ms < START_WAIT_MS; waited_ms += WRITE_WAIT_MS) {
+        waits = queue.taken_count < count;
+        await_written(count, WRITE_WAIT_MS);
+    }
+    (void)pthread_mutex_unlock(&queue.mutex);
+    return fits;
+}
+
 void host_audit_log_write(const char *fields)
 {
     char stamp[32] = "";
@@ -49,19 +155,13 @@ void host_audit_log_write(const char *fields)
     if (gmtime_r(&now.tv_sec, &parts) != NULL)
         (void)strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &parts);
     buf_printf(&line, "{\"time\":\"%s.%03ldZ\",%s}\n", stamp, now.tv_nsec / 1000000, fields);
-    (void)pthread_mutex_lock(&lock);
-    if (is_torn) is_torn = write_all(file, slice_text("\n")) == 0;
-    const uint64_t done = is_torn ? 0 : write_all(file, buf_slice(&line));
-    if (done < line.size && file != STDERR_FILENO) {
-        if (!is_failing)
-            host_log_printf(
-                3, "audit_failed",
-                "audit: the file cannot be written: %s; writing audit records to standard error",
-                strerror(errno));
-        is_torn = is_torn || done > 0;
-        (void)write_all(STDERR_FILENO, buf_slice(&line));
+
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    (void)pthread_once(&once, start_writer);
+    if (!queue.has_writer) {
+        write_line(buf_slice(&line));
+    } else if (!enqueue(buf_slice(&line))) {
+        (void)write_all(STDERR_FILENO, buf_slice(&line)); /* There is no other place for it. */
     }
-    is_failing = done < line.size;
-    (void)pthread_mutex_unlock(&lock);
     buf_close(&line);
 }
