@@ -50,7 +50,7 @@ enum err replica_create(const struct replica_config *config, struct store *store
 
 void replica_destroy(struct replica *replica)
 {
-    snapshot_send_close(&replica->snapshot_out, replica->store);
+    snapshot_send_close(&replica->snapshot_out);
     for (uint32_t i = 0; i < PEERS_MAX; i++) replica_backlog_close(&replica->backlogs[i]);
     if (replica->raft.address != NULL) raft_close(&replica->raft, NULL);
     buf_close(&replica->scratch);
@@ -646,7 +646,7 @@ void replica_forget(struct replica *replica, const struct peer *peer)
 {
     const uint32_t place = (uint32_t)(peer - replica->peers->list);
     replica_retain_drop(replica, place);
-    snapshot_forget(&replica->snapshot_out, replica->store, place);
+    snapshot_forget(&replica->snapshot_out, place);
     replica_backlog_close(&replica->backlogs[place]);
     replica->sent[place] = (struct replica_sent){0};
     replica->bigs[place] = (struct replica_big){0};

@@ -1,4 +1,5 @@
-/* Replication to a follower whose entries cannot be sent at once, because they are on disk or its connection is busy.
+/* Replication to a follower whose entries cannot be sent at once, because they are on disk, its connection is busy, or
+ * a sole voter has yet to fsync them.
  *
  * libraft assumes that an append leaves immediately. The follower's backlog holds the rest of such an append, and all
  * later ones, as a range of indexes. Heartbeats meanwhile refer to the last entry that has left, so the follower

@@ -265,10 +265,19 @@ static bool is_in_memory(const struct replica *replica, uint64_t index)
            store_records_near(replica->store, index);
 }
 
+/* Rule B: a sole voter sends only the entries that it has persisted. */
+static bool awaits_fsync(const struct replica *replica, uint64_t index)
+{
+    if (!replica->is_sole_voter) return false;
+    const struct guard_view view = replica_view(replica);
+    return guard_rule_b_waits(&view, index, store_persisted_index(replica->store));
+}
+
 bool replica_may_send_entry(const struct replica *replica, struct peer *peer, uint64_t index)
 {
     const struct fragment_lane *lane = peer_lane(peer, WIRE_APPEND);
     const uint64_t *buffer_size = replica->config.buffer_size;
+    if (awaits_fsync(replica, index)) return false;
     if (peer_queued(peer) + lane->waiting > REPLICA_APPEND_QUEUE_SIZE_MAX) return false;
     if (buffer_size != NULL && peer_queued(peer) > *buffer_size / 2) return false;
     /* A big entry in the lane needs the stream. */
@@ -279,6 +288,8 @@ enum err replica_send_entries(struct replica *replica, struct peer *peer, struct
                               uint64_t last)
 {
     const uint64_t size = store_entry_size(replica->store, message->prev_index + 1);
+    if (awaits_fsync(replica, last)) last = store_persisted_index(replica->store);
+    CHECK(last > message->prev_index);
     const enum err err = size > APPEND_SIZE_MAX ? send_big(replica, peer, message, size)
                                                 : send_some(replica, peer, message, last);
     if (err != OK) note_unreadable(replica, message->prev_index + 1, err);

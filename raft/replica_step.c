@@ -136,19 +136,10 @@ static COLD void begin_install(struct replica *replica, struct raft_update *upda
 }
 
 /* Must the log be durable before the messages of this update leave? */
-static bool must_wait(struct replica *replica, const struct raft_update *update, bool has_change)
+static bool must_wait(const struct replica *replica, bool has_change)
 {
     const struct guard_view view = replica_view(replica);
-    if (guard_w18_waits(&view, has_change)) return true;
-    if (!(update->flags & (RAFT_UPDATE_MESSAGES))) return false;
-    for (uint32_t i = 0; i < update->messages.n; i++) {
-        const struct raft_message *message = &update->messages.batch[i];
-        if (message->type != RAFT_APPEND_ENTRIES) continue;
-        const struct raft_append_entries *append = &message->append_entries;
-        const uint64_t end = append->prev_log_index + append->n_entries;
-        if (guard_rule_b_waits(&view, end, store_persisted_index(replica->store))) return true;
-    }
-    return false;
+    return guard_w18_waits(&view, has_change);
 }
 
 static bool votes_in(const struct raft_configuration *configuration, uint64_t id)
@@ -290,8 +281,7 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
     if (update.flags & (RAFT_UPDATE_SNAPSHOT)) begin_install(replica, &update, source);
     refresh_sole_voter(replica);
     /* When the disk has no room for it, appends are held back: the library repeats them. */
-    const bool is_held = must_wait(replica, &update, has_change) &&
-                         store_flush_wait(replica->store) != OK;
+    const bool is_held = must_wait(replica, has_change) && store_flush_wait(replica->store) != OK;
     /* Before the messages: what is said from here on must not wait behind entries that nobody needs any more. */
     if (before == RAFT_LEADER && raft->state != RAFT_LEADER) replica_drop_bigs(replica);
     if (update.flags & (RAFT_UPDATE_MESSAGES)) {

@@ -193,7 +193,7 @@ static void send_read(struct snapshot_out *out, uint32_t place, struct store *st
     struct slice data;
     struct peer *peer = &peers->list[place];
     struct snapshot_want *want = &out->list[place].wants[0];
-    const uint64_t asked = out->list[place].piece.op.size;
+    const uint64_t asked = out->list[place].piece.size;
     const enum err err = store_piece_take(store, &out->list[place].piece, &data);
     out->list[place].is_reading = false;
     if (err != OK) {
@@ -276,7 +276,8 @@ static NOINLINE void send_to(struct snapshot_out *out, uint32_t place, struct st
 {
     if (!peer_exists(&peers->list[place])) return;
     if (peer_queued(&peers->list[place]) > SNAPSHOT_QUEUE_SIZE) return;
-    if (out->list[place].is_reading && out->list[place].piece.is_done && may_send(out)) {
+    if (out->list[place].is_reading && store_piece_is_done(&out->list[place].piece) &&
+        may_send(out)) {
         send_read(out, place, store, peers);
     }
     if (!out->list[place].is_reading) read_next(out, place, store, peers);
@@ -303,20 +304,20 @@ uint64_t snapshot_send_deadline(const struct snapshot_out *out)
 {
     if (may_send(out)) return UINT64_MAX; /* Reads and queues wake us. */
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
-        if (!out->list[i].is_reading || !out->list[i].piece.is_done) continue;
+        if (!out->list[i].is_reading || !store_piece_is_done(&out->list[i].piece)) continue;
         const uint64_t missing = chunk_size(out) - out->allowance;
         return out->allow_ms + 1 + missing * 1000 / out->rate;
     }
     return UINT64_MAX;
 }
 
-void snapshot_forget(struct snapshot_out *out, struct store *store, uint32_t place)
+void snapshot_forget(struct snapshot_out *out, uint32_t place)
 {
-    store_piece_close(store, &out->list[place].piece);
+    store_piece_close(&out->list[place].piece);
     memset(&out->list[place], 0, sizeof out->list[place]);
 }
 
-void snapshot_send_close(struct snapshot_out *out, struct store *store)
+void snapshot_send_close(struct snapshot_out *out)
 {
-    for (uint32_t i = 0; i < PEERS_MAX; i++) snapshot_forget(out, store, i);
+    for (uint32_t i = 0; i < PEERS_MAX; i++) snapshot_forget(out, i);
 }

@@ -89,8 +89,8 @@ void snapshot_send(struct snapshot_out *out, struct store *store, struct peers *
 /* When the rate allows more; UINT64_MAX: nothing waits for that. */
 uint64_t snapshot_send_deadline(const struct snapshot_out *out);
 /* The peer at @place goes, and with it what it asked for. Waits for its read under way. */
-void snapshot_forget(struct snapshot_out *out, struct store *store, uint32_t place);
+void snapshot_forget(struct snapshot_out *out, uint32_t place);
 /* Waits for reads under way. */
-void snapshot_send_close(struct snapshot_out *out, struct store *store);
+void snapshot_send_close(struct snapshot_out *out);
 
 #endif

@@ -22,11 +22,20 @@ static void submit(struct arrival *arrival, struct disk_op op)
     arrival->disk->submit(arrival->disk->context, &arrival->op);
 }
 
-/* What is left of an earlier attempt is worth nothing; whether it could be removed shows when the file is made. */
-static void leftover_remove(struct disk *disk, const char *name)
+static void arrival_removal_done(struct disk_op *op)
 {
-    const enum err err = disk->remove(disk->context, name);
-    (void)err;
+    (void)op;
+}
+
+/* Removes what an earlier attempt has left. The lane keeps the order, and a failure shows when the file is created. */
+static void remove_leftover(struct disk *disk, struct disk_op *op, const char *name)
+{
+    *op = (struct disk_op){.kind = DISK_REMOVE,
+                           .lane = DISK_LANE_BULK,
+                           .file = -1,
+                           .name = name,
+                           .done = arrival_removal_done};
+    disk->submit(disk->context, op);
 }
 
 void arrival_begin(struct arrival *arrival, const struct hint_source *source, const char *log_name,
@@ -44,8 +53,8 @@ void arrival_begin(struct arrival *arrival, const struct hint_source *source, co
     hint_build_open(&arrival->build, source);
     /* The hint above all: it would say that this file is complete. Making the file syncs the folder, and so makes that
      * durable. */
-    leftover_remove(arrival->disk, arrival->hint_name);
-    leftover_remove(arrival->disk, arrival->log_name);
+    remove_leftover(arrival->disk, &arrival->removals[0], arrival->hint_name);
+    remove_leftover(arrival->disk, &arrival->removals[1], arrival->log_name);
     submit(arrival, (struct disk_op){.kind = DISK_CREATE,
                                      .file = -1,
                                      .name = arrival->log_name,

@@ -39,7 +39,8 @@ struct arrival {
     bool is_whole;          /* The last byte was taken and the file verified. */
     bool is_pending;        /* @op is under way. */
     struct disk_op op;
-    uint64_t unsynced; /* bytes written since the last sync */
+    struct disk_op removals[2]; /* They precede the first @op in its lane. */
+    uint64_t unsynced;          /* bytes written since the last sync */
     char log_name[ARRIVAL_NAME_SIZE];
     char hint_name[ARRIVAL_NAME_SIZE];
 };

@@ -3,8 +3,8 @@
  * A node binds it to the operating system (node/server/host/host_disk.c), the simulator to virtual disks
  * (tests/sim/sim_disk.c). Names are relative to the data directory and use '/'.
  *
- * Calls that return an enum err are synchronous: they are used at start-up, for the rare ballot, and
- * for short reads. Everything frequent goes through submit(): operations of one lane run one after the other,
+ * Calls that return an enum err are synchronous: disk_blocking.h says when an event loop may use
+ * them. Everything else goes through submit(): operations of one lane run one after the other,
  * in the order of their submission; lanes are independent of each other. Only those of DISK_LANE_READ may run at
  * the same time, and complete in any order.
  *
@@ -46,7 +46,8 @@ enum disk_op_kind {
                 * @file is -1, of the file @name, which is opened for that: ERR_NOT_FOUND is possible. */
     DISK_REMOVE, /* The name @name goes, as remove() does; who has the file open keeps it. */
     DISK_TRIM,   /* @file ends after @size bytes; what was reserved behind is given back, synced.
-                   * A file that is not longer stays as it is. */
+                   * A file that is not longer stays as it is. When @file is -1, @name is opened for that. */
+    DISK_LIST, /* Appends the files of the folder @name to the struct buf @into, as list() does. */
 };
 
 /* On whose behalf a read of DISK_LANE_READ runs. The I/O scheduler serves flows round-robin. */
@@ -95,6 +96,8 @@ struct disk_stats {
 };
 
 struct disk {
+    uint8_t blocking; /* The current enum disk_blocking. */
+
     void *context;
     const char *io; /* Display name of the method for small log writes; NULL: there is no kernel. */
     const struct keyring *keyring;  /* NULL: the files are not encrypted. */

@@ -146,19 +146,20 @@ static void release_handle(struct wrapper *wrapper, disk_file handle)
     wrapper->inner.close(wrapper->inner.context, handle);
 }
 
-static bool reopen(struct wrapper *wrapper, const char *name, struct open_file *open)
+static bool reopen(struct wrapper *wrapper, const char *name, struct open_file *open,
+                   struct encrypted_file copy)
 {
     struct disk *inner = &wrapper->inner;
-    struct encrypted_file copy = {.disk = inner};
-    if (inner->open(inner->context, name, open->is_writable, &copy.handle) != OK) return false;
-    const bool is_loaded = encrypted_file_load(&copy, wrapper->keyring) == OK;
-    release_handle(wrapper, is_loaded ? open->file.handle : copy.handle);
-    if (is_loaded) open->file = copy;
-    return is_loaded;
+    if (copy.key == NULL ||
+        inner->open(inner->context, name, open->is_writable, &copy.handle) != OK)
+        return false;
+    release_handle(wrapper, open->file.handle);
+    open->file = copy;
+    return true;
 }
 
 void encrypted_disk_reopen(struct wrapper *wrapper, const char *name,
-                           const struct encrypted_file *original)
+                           const struct encrypted_file *original, const struct encrypted_file *copy)
 {
     const uint64_t name_hash = encrypted_disk_hash(name);
     (void)pthread_mutex_lock(&wrapper->mutex);
@@ -167,10 +168,10 @@ void encrypted_disk_reopen(struct wrapper *wrapper, const char *name,
         if (open->file.disk == NULL || open->name_hash != name_hash) continue;
 
         /* The handle may be that of an earlier file with this name. */
-        if (encrypted_file_load(&open->file, wrapper->keyring) != OK) {
+        if (open->file.key == NULL) {
             open->is_detached = true;
         } else if (memcmp(open->file.nonce, original->nonce, sizeof original->nonce) == 0) {
-            open->is_detached = !reopen(wrapper, name, open);
+            open->is_detached = !reopen(wrapper, name, open, *copy);
         }
     }
     (void)pthread_mutex_unlock(&wrapper->mutex);
@@ -356,7 +357,7 @@ static void wrapper_submit(void *context, struct disk_op *op)
     if (op->kind == DISK_READ) {
         request->target = op->file >= 0 ? file_of(wrapper, op->file)
                                         : file_named(wrapper, op->name);
-    } else if (op->kind == DISK_WRITE || op->kind == DISK_TRIM) {
+    } else if (op->kind == DISK_WRITE || (op->kind == DISK_TRIM && op->file >= 0)) {
         request->target = claim_handle(wrapper, op->file);
     } else {
         request->target = claim_name(wrapper, op->name);

@@ -28,7 +28,8 @@ static inline uint64_t encrypted_disk_hash(const char *name)
 bool encrypted_disk_is_changing(const struct wrapper *wrapper, uint64_t name_hash);
 /* Points the handles of @original at the copy that has taken its @name. */
 void encrypted_disk_reopen(struct wrapper *wrapper, const char *name,
-                           const struct encrypted_file *original);
+                           const struct encrypted_file *original,
+                           const struct encrypted_file *copy);
 
 /* Call before a file is opened or changed. Its re-encryption is then either complete or canceled. */
 void encrypted_disk_rewrite_yield(struct wrapper *wrapper, uint64_t name_hash);

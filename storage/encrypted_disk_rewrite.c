@@ -158,6 +158,16 @@ static void close_file(struct encrypted_file *file)
     file->handle = -1;
 }
 
+/* Makes rewrite->copy describe the file that has the name now. Its key is NULL if that fails. */
+static void reload_header(struct rewrite *rewrite)
+{
+    struct encrypted_file *file = &rewrite->copy;
+    file->key = NULL;
+    if (file->disk->open(file->disk->context, rewrite->name, false, &file->handle) != OK) return;
+    (void)encrypted_file_load(file, rewrite->wrapper->keyring); /* It sets the key. */
+    close_file(file);
+}
+
 static enum step rename_copy(struct rewrite *rewrite)
 {
     const struct disk *disk = &rewrite->wrapper->inner;
@@ -168,6 +178,7 @@ static enum step rename_copy(struct rewrite *rewrite)
         if (err == ERR_IO)
             fatal(EXIT_DISK, "%s: cannot be re-encrypted: %s", rewrite->name, err_name(err));
         /* After another error the name leads to either file, and reopening is right for both. */
+        if (err != OK) reload_header(rewrite);
         rewrite->outcome = OUTCOME_RENAMED;
         if (err == OK) rewrite->pause_ms = PAUSE_MS_MIN;
     }
@@ -215,7 +226,8 @@ void encrypted_disk_rewrite_yield(struct wrapper *wrapper, uint64_t name_hash)
     const bool is_renamed = rewrite->outcome == OUTCOME_RENAMED;
     rewrite->outcome = OUTCOME_NONE;
     (void)pthread_mutex_unlock(&rewrite->mutex);
-    if (is_renamed) encrypted_disk_reopen(wrapper, rewrite->name, &rewrite->original);
+    if (is_renamed)
+        encrypted_disk_reopen(wrapper, rewrite->name, &rewrite->original, &rewrite->copy);
 }
 
 static enum step choose_file(struct rewrite *rewrite)
@@ -291,15 +303,28 @@ static void begin_pass_if_due(struct rewrite *rewrite, const struct encrypted_di
     rewrite->step = STEP_LIST;
 }
 
+/* Stops without blocking: the lane first removes an unfinished copy. */
+static void wind_down(struct disk *disk, struct rewrite *rewrite)
+{
+    rewrite->credit = 0;
+    if (rewrite->is_busy) return;
+    if (rewrite->temporary[0] == 0) {
+        encrypted_disk_rewrite_stop(disk);
+        return;
+    }
+    encrypted_disk_rewrite_yield(rewrite->wrapper, rewrite->name_hash);
+    rewrite->step = STEP_CLOSE;
+    rewrite->credit = 1;
+    advance(rewrite);
+}
+
 void encrypted_disk_rewrite_tick(struct disk *disk, const struct encrypted_disk_rewrite *options,
                                  uint64_t now_ms)
 {
     struct wrapper *wrapper = disk->context;
     CHECK(encrypted_disk_is_wrapper(disk));
     if (keyring_count(disk->keyring) == 1 || options->rate == 0) {
-        if (wrapper->rewrite == NULL) return;
-        wrapper->rewrite->credit = 0;
-        if (!wrapper->rewrite->is_busy) encrypted_disk_rewrite_stop(disk);
+        if (wrapper->rewrite != NULL) wind_down(disk, wrapper->rewrite);
         return;
     }
     if (wrapper->rewrite == NULL) wrapper->rewrite = rewrite_create(wrapper, now_ms);

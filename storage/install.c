@@ -4,6 +4,7 @@
 
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/hint_build.h"
 #include "storage/segment.h"
 #include "storage/table.h"
@@ -76,6 +77,7 @@ static void plan_close(struct install *install)
 
 void install_close(struct install *install)
 {
+    file_sweep_close(&install->sweep);
     arrival_close(&install->arrival);
     plan_close(install);
 }
@@ -117,13 +119,24 @@ static void incoming_sweep(struct install *install, const struct manifest *manif
 
 void install_forget(struct install *install)
 {
+    struct file_sweep *sweep = &install->sweep;
     if (install->active || !install->has_leftovers) return;
-    CHECK(install->manifest.file_count == 0);
-    incoming_sweep(install, &install->manifest, install->received);
+    if (!sweep->is_active) {
+        char folder[NAME_SIZE];
+        incoming_folder(folder, install->folder);
+        file_sweep_begin(sweep, install->disk, folder);
+    }
+
+    uint64_t file_id = 0;
+    for (const char *name; (name = file_sweep_next(sweep)) != NULL;) {
+        if (incoming_id(name, &file_id)) file_sweep_remove(sweep);
+    }
+    install->has_leftovers = sweep->is_active;
 }
 
 void install_abort(struct install *install)
 {
+    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
     if (!install->active) return;
     install_close(install);
     install->has_leftovers = true;
@@ -168,8 +181,9 @@ static uint32_t wanted_first(const struct manifest *manifest, const uint64_t *re
 /* How much of each file of @manifest is here already. Sealed files keep their order in later manifests, so one
  * pass over both finds what they share up to where something was compacted; files behind that are found if
  * they are complete. The file under way goes on if it is the next one again. */
-static uint64_t *received_before(const struct install *install, const struct manifest *manifest)
+static uint64_t *received_before(struct install *install, const struct manifest *manifest)
 {
+    file_sweep_close(&install->sweep); /* It must not remove a file that is counted here. */
     uint64_t *received = mem_zero(manifest->file_count * sizeof *received);
     const uint32_t old_count = install->active ? install->manifest.file_count : 0;
     for (uint32_t i = 0; i < manifest->file_count && i < old_count; i++) {
@@ -216,6 +230,7 @@ static enum err incoming_make(const struct install *install)
 
 enum err install_fits(struct install *install, struct slice bytes)
 {
+    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
     struct manifest manifest = {0};
     const char *wrong = NULL;
     enum err err = manifest_decode(bytes, &manifest, &wrong);
@@ -248,6 +263,7 @@ static void state_replace(struct install *install, struct manifest *manifest, ui
 
 enum err install_begin(struct install *install, struct slice bytes, uint64_t above_index)
 {
+    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
     struct manifest manifest = {0};
     uint64_t *received = NULL;
     const char *wrong = NULL;
@@ -343,6 +359,7 @@ static void file_begin(struct install *install, uint32_t i)
 /* The file under way is worth nothing. */
 static void file_give_up(struct install *install)
 {
+    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
     const uint64_t file_id = install->arrival.described.file_id;
     arrival_close(&install->arrival);
     install->received[install->next] = 0;

@@ -22,6 +22,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/disk.h"
+#include "storage/file_sweep.h"
 #include "storage/manifest.h"
 
 struct install {
@@ -35,6 +36,7 @@ struct install {
     uint64_t *received;       /* Bytes of each file; used + 1 when it is complete and verified. */
     uint32_t next;            /* No file before this one is wanted. */
     struct arrival arrival;   /* files[next] while it is being received. */
+    struct file_sweep sweep;  /* While it is active, call install_forget() in each iteration. */
 };
 
 void install_init(struct install *install, struct disk *disk, const char *folder,

@@ -263,6 +263,13 @@ void log_expect(const struct log *log, struct expected_file files[EXPECTED_FILES
     }
 }
 
+/* If the file stays, the next start removes it. */
+static void log_discard_done(struct disk_op *op)
+{
+    struct log *log = op->owner;
+    log->spare_pending = false;
+}
+
 static void log_expected_done(struct disk_op *op)
 {
     struct log *log = op->owner;
@@ -278,8 +285,14 @@ static void log_expected_done(struct disk_op *op)
     log->is_spare_expected = log->spare->handle >= 0;
     if (!log->is_spare_unwanted) return;
     log->is_spare_unwanted = false;
-    (void)disk->remove(disk->context,
-                       log->spare_name); /* If it stays, the next start removes it. */
+    log->spare_pending = true;
+    log->spare_op = (struct disk_op){.kind = DISK_REMOVE,
+                                     .lane = DISK_LANE_BACKGROUND,
+                                     .file = -1,
+                                     .name = log->spare_name,
+                                     .done = log_discard_done,
+                                     .owner = log};
+    disk->submit(disk->context, &log->spare_op);
 }
 
 /* The spare can be used, or is removed, once what is expected says so. */

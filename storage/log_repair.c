@@ -683,7 +683,8 @@ void log_repair_clean(const struct log_repair_config *config)
         const char *name = (const char *)names.data + at;
         const uint64_t size = strlen(name);
         at += size + 1;
-        if (size < 12 || strcmp(name + size - 12, ".log.damaged") != 0) continue;
+        const char *suffix = strstr(name, ".log.damaged");
+        if (suffix == NULL || (suffix[12] != 0 && strcmp(suffix + 12, ".tmp") != 0)) continue;
         char path[NAME_SIZE];
         (void)snprintf(path, sizeof path, "%.80s/%.80s", config->folder, name);
         const enum err err = disk->remove(disk->context, path);

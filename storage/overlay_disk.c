@@ -272,11 +272,15 @@ static enum err run(struct overlay *overlay, struct disk_op *op)
     case DISK_CREATE: return overlay_create(overlay, op->name, op->size, op->data, &op->file);
     case DISK_REPLACE: return overlay_replace(overlay, op->name, op->data);
     case DISK_REMOVE: return overlay_remove(overlay, op->name);
-    case DISK_TRIM: trim(file_of(overlay, handle), op->size); return OK;
+    case DISK_LIST: return overlay_list(overlay, op->name, op->into);
+    case DISK_TRIM:
     case DISK_READ: break;
     }
     const enum err err = handle < 0 ? overlay_open(overlay, op->name, false, &handle) : OK;
-    return err == OK ? overlay_read(overlay, handle, op->offset, op->into, op->size) : err;
+    if (err != OK) return err;
+    if (op->kind == DISK_READ) return overlay_read(overlay, handle, op->offset, op->into, op->size);
+    trim(file_of(overlay, handle), op->size);
+    return OK;
 }
 
 /* Returns the link that points to @op, or the last one. */

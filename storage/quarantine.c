@@ -5,6 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
+#include "storage/disk_blocking.h"
 
 #define QUARANTINE_MAGIC UINT64_C(0x314e415241555156) /* "VQUARAN1" */
 #define QUARANTINE_VERSION 1u
@@ -171,28 +172,20 @@ enum err quarantine_empty(const struct quarantine *quarantine, struct disk *disk
 }
 
 bool quarantine_discard(const struct quarantine *quarantine, struct disk *disk, const char *folder,
-                        uint32_t count)
+                        struct file_sweep *sweep)
 {
-    char aside[NAME_SIZE];
-    struct buf names = {0};
-    aside_name(aside, folder, quarantine->aside);
-    if (disk->list(disk->context, aside, &names) != OK) names.size = 0;
-    uint64_t at = 0;
-    for (; at < names.size && count > 0; count--) {
-        char name[NAME_SIZE];
-        const char *file = (const char *)names.data + at;
-        (void)snprintf(name, sizeof name, "%.90s/%.100s", aside, file);
-        /* What cannot be removed stays: it is in nobody's way. */
-        if (disk->remove(disk->context, name) != OK) at = names.size;
-        if (at < names.size) at += strlen(file) + 1;
+    if (!sweep->is_active) {
+        char aside[NAME_SIZE];
+        aside_name(aside, folder, quarantine->aside);
+        file_sweep_begin(sweep, disk, aside);
     }
-    const bool is_done = at >= names.size;
-    buf_close(&names);
-    return is_done;
+    if (file_sweep_next(sweep) != NULL) file_sweep_remove(sweep);
+    return !sweep->is_active;
 }
 
 enum err quarantine_lift(struct quarantine *quarantine, struct disk *disk, const char *folder)
 {
+    DISK_MAY_BLOCK(disk, DISK_BLOCKING_RESYNC);
     char name[NAME_SIZE];
     file_name(name, folder);
     /* A removal is not durable, a rename is: a note that a power cut brings back takes a voter away. */

@@ -22,6 +22,7 @@
 #include "storage/base/bytes.h"
 #include "storage/damage.h"
 #include "storage/disk.h"
+#include "storage/file_sweep.h"
 
 #define QUARANTINE_FILE_MAX 1024u
 
@@ -52,9 +53,9 @@ enum err quarantine_choose(struct quarantine *quarantine, struct disk *disk, con
 /* Moves everything of the replica but the vote aside. May be interrupted and repeated. */
 enum err quarantine_empty(const struct quarantine *quarantine, struct disk *disk,
                           const char *folder);
-/* Removes what was set aside, at most @count files, unless @keep; true when nothing is left to remove. */
+/* Begins to remove the next file that was set aside. Repeat it with the same @sweep until it returns true. */
 bool quarantine_discard(const struct quarantine *quarantine, struct disk *disk, const char *folder,
-                        uint32_t count);
+                        struct file_sweep *sweep);
 /* The end: removes the file. */
 enum err quarantine_lift(struct quarantine *quarantine, struct disk *disk, const char *folder);
 

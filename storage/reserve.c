@@ -4,6 +4,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
+#include "storage/disk_blocking.h"
 #include "storage/encrypted_file.h"
 
 void reserve_init(struct reserve *reserve, struct disk *disk, const char *folder, uint64_t size)
@@ -136,6 +137,7 @@ bool reserve_release(struct reserve *reserve)
 
 bool reserve_spend(struct reserve *reserve)
 {
+    DISK_MAY_BLOCK(reserve->disk, DISK_BLOCKING_DISK_FULL);
     const uint64_t piece = RESERVE_PIECE +
                            (reserve->disk->keyring != NULL ? ENCRYPTED_HEADER_SIZE : 0);
     if (reserve->held <= piece || reserve->is_pending) return false;

@@ -1,6 +1,7 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/encrypted_disk.h"
 #include "storage/log_index.h"
 #include "storage/store_inner.h"
@@ -13,6 +14,7 @@
 /* Frees everything but log and ballot, which a failed start leaves closed. */
 static void destroy(struct store *store)
 {
+    store_poll_close(store);
     install_close(&store->install);
     while (store->growth_count > 0) store_growth_drop(store, store->growths[0].number);
     mem_free(store->growths);
@@ -48,6 +50,7 @@ static struct store *create(const struct store_config *config)
     list_init(&store->pasts);
     store->buffer_size = UINT64_MAX;
     list_init(&store->chunks);
+    list_init(&store->polls);
     store->config = *config;
     value_cache_init(&store->cache);
     store->changes.is_due = store->changes.is_opened = true;
@@ -150,6 +153,7 @@ uint64_t store_voted_for(const struct store *store)
 
 COLD void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for)
 {
+    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_ELECTION);
     CHECK(term >= store_term(store));
     const enum err err = ballot_save(&store->ballot, term, voted_for);
     if (err != OK) {
@@ -237,6 +241,7 @@ uint64_t store_flushing(const struct store *store)
 
 COLD enum err store_flush_wait(struct store *store)
 {
+    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_RECONFIGURATION);
     return log_flush_wait(&store->log);
 }
 
@@ -321,7 +326,7 @@ void store_turn(struct store *store, uint64_t now_ms)
 {
     if (store->log.stopped) return;
     log_turn(&store->log, now_ms);
-    if (log_nospace(&store->log)) install_forget(&store->install);
+    if (log_nospace(&store->log) || store->install.sweep.is_active) install_forget(&store->install);
     if (log_nospace(&store->log) || !is_sealing_idle(store)) store_seal_turn(store, now_ms);
     store_repair_turn(store, now_ms);
     store_compact_turn(store, now_ms);
@@ -329,6 +334,7 @@ void store_turn(struct store *store, uint64_t now_ms)
     if (store->cache.is_due) value_cache_step(&store->cache);
     store_scrub_turn(store, now_ms);
     store_tidy_turn(store);
+    if (!list_empty(&store->polls)) store_poll_turn(store, now_ms);
     if (!list_empty(&store->chunks)) store_chunks_turn(store);
     if (!store->is_burying) return;
     store->is_burying = spaces_bury(&store->spaces, BURY_STEPS);

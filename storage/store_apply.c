@@ -108,6 +108,9 @@ NOINLINE void store_note_reserved(struct store *store, const struct hint_entry *
     if (reserved_is_index(entry->key) || slice_equal(entry->key, reserved_databases()))
         store->changes.is_due = store->changes.has_new_definitions = true;
     if (entry->kind != EFFECT_PUT) return;
+    /* The indexer needs a new definition in this iteration, even if the entry came from the disk. */
+    if (reserved_is_index(entry->key) && store->config.startup == NULL)
+        store_poll_keep(store, entry->revision, entry->value);
     offsets_note(&store->offsets, entry->key, entry->value, entry->revision);
     if (slice_equal(entry->key, reserved_databases()))
         note_databases(store, entry->value, entry->revision);

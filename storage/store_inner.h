@@ -19,6 +19,7 @@
 #include "storage/store_compact.h"
 #include "storage/store_history.h"
 #include "storage/store_past.h"
+#include "storage/store_poll.h"
 #include "storage/store_scrub.h"
 #include "storage/store_space.h"
 #include "storage/store_stream.h"
@@ -72,7 +73,6 @@ struct store_tidy {
     uint32_t number;   /* of the file; 0: none */
     bool is_hint_gone; /* of the file that is being removed */
     uint64_t retired;  /* count of retirements */
-    disk_file opened;  /* for a trim; -1: none */
     uint32_t chores;   /* files to be trimmed or removed */
 };
 
@@ -151,6 +151,7 @@ struct store {
     uint64_t tail_misses;
     struct store_changes changes;
     struct store_probe probe;
+    struct list polls;             /* See store_poll.h. */
     struct store_stream unapplied; /* Reads the entries for store_apply_some(). */
     struct store_preload preload;
     struct value_cache cache;

@@ -1,5 +1,6 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/store_inner.h"
 #include "storage/store_snapshot.h"
 
@@ -19,12 +20,6 @@ void store_snapshot_doubt(struct store *store, uint64_t file_id)
     }
 }
 
-static void store_piece_done(struct disk_op *op)
-{
-    struct store_piece *piece = op->owner;
-    piece->is_done = true;
-}
-
 enum err store_piece_begin(struct store *store, struct store_piece *piece, uint64_t file_id,
                            uint64_t offset, uint64_t size)
 {
@@ -38,43 +33,38 @@ enum err store_piece_begin(struct store *store, struct store_piece *piece, uint6
     if (offset >= file->used) return ERR_NOT_FOUND;
     if (size > file->used - offset) size = file->used - offset;
     piece->number = file->number;
-    piece->is_done = false;
-    piece->bytes.size = 0;
-    piece->op = (struct disk_op){
-        .kind = DISK_READ,
-        .lane = DISK_LANE_BULK,
-        .file = handle,
-        .offset = offset,
-        .size = size,
-        .into = buf_extend(&piece->bytes, size),
-        .done = store_piece_done,
-        .owner = piece,
-    };
-    store_file_acquire(store, piece->number);
-    store->config.disk->submit(store->config.disk->context, &piece->op);
+    piece->size = size;
+    store_chunk_begin(store, &piece->chunk,
+                      (struct store_range){file->number, handle, offset, size},
+                      (struct disk_flow){.id = piece, .is_background = true});
     return OK;
+}
+
+bool store_piece_is_done(const struct store_piece *piece)
+{
+    return piece->chunk != NULL && piece->chunk->is_done;
 }
 
 enum err store_piece_take(struct store *store, struct store_piece *piece, struct slice *bytes)
 {
-    CHECK(piece->number > 0);
-    CHECK(piece->is_done);
-    const enum err err = piece->op.result;
-    if (err != OK) store_note_damage(store, piece->number, piece->op.offset, piece->op.size);
-    store_file_release(store, piece->number);
+    struct store_chunk *chunk = piece->chunk;
+    CHECK(store_piece_is_done(piece));
+    const enum err err = chunk->op.result;
+    if (err != OK) store_note_damage(store, piece->number, chunk->op.offset, chunk->op.size);
+    buf_close(&piece->bytes);
+    piece->bytes = chunk->bytes;
+    chunk->bytes = (struct buf){0};
+    store_chunk_end(&piece->chunk);
     piece->number = 0;
     *bytes = buf_slice(&piece->bytes);
     return err;
 }
 
-void store_piece_close(struct store *store, struct store_piece *piece)
+void store_piece_close(struct store_piece *piece)
 {
-    struct slice bytes;
-    if (piece->number > 0) {
-        if (!piece->is_done) store->config.disk->wait(store->config.disk->context, &piece->op);
-        (void)store_piece_take(store, piece, &bytes);
-    }
+    store_chunk_end(&piece->chunk);
     buf_close(&piece->bytes);
+    piece->number = 0;
 }
 
 /* ---- receiving ------------------------------------------------------------------------------------ */
@@ -130,6 +120,7 @@ enum err store_install_wait(struct store *store)
 
 enum err store_install_finish(struct store *store)
 {
+    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_RESYNC);
     CHECK(!store->is_replaced);
     struct install *incoming = &store->install;
     if (!install_complete(incoming)) return ERR_AGAIN;

@@ -16,22 +16,23 @@
 void store_snapshot_manifest(struct store *store, struct buf *out);
 /* Somebody who received this file begins it anew, perhaps because what came was wrong: the scrub looks at it next. */
 void store_snapshot_doubt(struct store *store, uint64_t file_id);
-/* One piece of a sealed file on its way from the disk. The owner embeds it, all zero, and keeps it until it is
- * done; the file stays as long. Not verified: the receiver verifies the file. */
+/* One piece of a sealed file on its way from the disk. The owner embeds it, all zero, and does not move it.
+ * The file stays until the read is done. Not verified: the receiver verifies the file. */
 struct store_piece {
-    struct disk_op op;
+    struct store_chunk *chunk;
     uint32_t number; /* of the file; 0: none */
-    bool is_done;
-    struct buf bytes; /* Kept for the next piece. */
+    uint64_t size;
+    struct buf bytes; /* Of the piece that was taken last. */
 };
 /* Begins to read up to @size bytes of the file @file_id from @offset on. ERR_NOT_FOUND: there is no such file, or it
  * ends before. */
 enum err store_piece_begin(struct store *store, struct store_piece *piece, uint64_t file_id,
                            uint64_t offset, uint64_t size);
+bool store_piece_is_done(const struct store_piece *piece);
 /* What was read, once it is done; borrowed until the next begin. ERR_CORRUPT, ERR_IO. */
 enum err store_piece_take(struct store *store, struct store_piece *piece, struct slice *bytes);
-/* Waits for what is under way, and frees. */
-void store_piece_close(struct store *store, struct store_piece *piece);
+/* Abandons a read in progress. */
+void store_piece_close(struct store_piece *piece);
 
 /* ---- receiving ----------------------------------------------------------------------------------- */
 

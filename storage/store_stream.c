@@ -108,7 +108,8 @@ static NOINLINE enum err assemble(struct store *store, struct store_stream *stre
                                   struct place place, struct slice *bytes)
 {
     struct buf *record = &stream->record;
-    if (stream->assembled.file != place.file || stream->assembled.offset != place.offset) {
+    if (!store_stream_is_open(stream) || stream->assembled.file != place.file ||
+        stream->assembled.offset != place.offset) {
         stream->assembled = place;
         record->size = 0;
         buf_trim(record, LOG_READ_SIZE);

@@ -258,6 +258,19 @@ static enum err files_space(void *context, uint64_t *available)
 
 /* ---- submitted operations -------------------------------------------------------------------- */
 
+static enum err run_trim(void *context, const struct disk_op *op)
+{
+    struct stat status;
+    disk_file file = op->file;
+    if (file < 0 && files_open(context, op->name, true, &file) != OK) return ERR_NOT_FOUND;
+    bool ok = fstat(file, &status) == 0;
+    if (ok && (uint64_t)status.st_size > op->size)
+        ok = ftruncate(file, (off_t)op->size) == 0 && (skips_fsync(context) || fsync(file) == 0);
+    const enum err err = ok ? OK : err_of_errno(errno);
+    if (op->file < 0) files_close(context, file);
+    return err;
+}
+
 static enum err run_read(void *context, const struct disk_op *op)
 {
     disk_file file = op->file;
@@ -271,7 +284,6 @@ static enum err run_read(void *context, const struct disk_op *op)
 
 static void run(void *context, struct disk_op *op)
 {
-    struct stat status;
     if (op->prepare != NULL && !op->prepare(op)) return;
     switch (op->kind) {
     case DISK_WRITE:
@@ -284,16 +296,8 @@ static void run(void *context, struct disk_op *op)
     case DISK_REPLACE: op->result = files_replace(context, op->name, op->data); break;
     case DISK_READ: op->result = run_read(context, op); break;
     case DISK_REMOVE: op->result = files_remove(context, op->name); break;
-    case DISK_TRIM:
-        op->result = OK;
-        if (fstat(op->file, &status) != 0) {
-            op->result = err_of_errno(errno);
-        } else if ((uint64_t)status.st_size > op->size &&
-                   (ftruncate(op->file, (off_t)op->size) != 0 ||
-                    (!skips_fsync(context) && fsync(op->file) != 0))) {
-            op->result = err_of_errno(errno);
-        }
-        break;
+    case DISK_LIST: op->result = files_list(context, op->name, op->into); break;
+    case DISK_TRIM: op->result = run_trim(context, op); break;
     }
 }
 

@@ -4,6 +4,7 @@
 #include "node/metadata/bootstrap/sealed.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/format/reserved.h"
 
 #define PREFIX_SIZE (sizeof RESERVED_USER - 1)
@@ -152,6 +153,7 @@ void users_open(struct users *users, struct disk *disk)
 
 enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table)
 {
+    DISK_MAY_BLOCK(disk, DISK_BLOCKING_RECONFIGURATION);
     struct buf bytes = {0};
     sealed_begin(&bytes, MAGIC, 1);
     buf_u64(&bytes, version);

@@ -247,8 +247,6 @@ static void report(struct core *core, struct flush *flush, bool is_certain)
         line->revision = revision_of(flush->index, flush->ordinal);
         (void)commit_position(core->shard, revision_of(flush->index, flush->last_ordinal),
                               points.commit);
-        if (!flush->is_resolution)
-            line->time_ms = commit_entry_time(core->shard->store, flush->index);
     }
     if (line->time_ms != 0) {
         format_time(line->time_ms, points.commit_time, sizeof points.commit_time);
@@ -275,19 +273,23 @@ void flushes_lose_leadership(struct core *core)
     }
 }
 
-void flushes_report(struct core *core)
+bool flushes_report(struct core *core)
 {
-    const struct store *store = core->shard->store;
+    struct store *store = core->shard->store;
     const uint64_t applied = store_applied_index(store);
     LIST_EACH(struct flush, flush, &core->flushes->confirmed, all) {
-        if (!find_index(&core->shard->batches, flush)) return;
+        if (!find_index(&core->shard->batches, flush)) break;
         if (flush->index <= applied) {
             /* The term is unknown if a snapshot has replaced the entry. */
             const uint64_t term = store_term_at(store, flush->index);
+            if (term == flush->term && !flush->is_resolution &&
+                !commit_entry_time(store, flush->index, &flush->line.time_ms))
+                return false;
             if (term == flush->term || term == 0) report(core, flush, term != 0);
         } else if (store_term_at(store, applied) <= flush->term) {
-            return; /* The entry can still be committed. */
+            break; /* The entry can still be committed. */
         }
         drop(flush);
     }
+    return true;
 }

@@ -45,7 +45,8 @@ void flushes_confirm_intent(struct core *core, const struct audit_log_flush *lin
                             uint32_t ordinal);
 /* Call before the batches in flight are dropped. */
 void flushes_lose_leadership(struct core *core);
-/* Call after entries are applied and before their batches retire. */
-void flushes_report(struct core *core);
+/* Call after entries are applied and before their batches retire.
+ * False: call it again even if nothing more is applied, because an entry is being read. */
+bool flushes_report(struct core *core);
 
 #endif

@@ -8,6 +8,7 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/format/reserved.h"
+#include "storage/store_poll.h"
 
 #define FLOOR_KEY slice_of(RESERVED_PREFIX "once-floor", sizeof RESERVED_PREFIX "once-floor" - 1)
 #define FLOOR_FORMAT 1u
@@ -209,20 +210,21 @@ struct slice once_timed_floor_key(void)
     return FLOOR_KEY;
 }
 
-bool once_timed_export_floor(struct shard *shard, uint64_t *sequence)
+enum err once_timed_export_floor(struct shard *shard, uint64_t *sequence)
 {
     struct floor floor;
     struct slice value;
     const struct keydir_entry *entry = keydir_find(store_keys(shard->store), FLOOR_KEY);
     *sequence = 0;
-    if (entry == NULL) return true;
-    if (store_value(shard->store, entry, &value) != OK || !decode_floor(value, &floor))
-        return false;
+    if (entry == NULL) return OK;
+    const enum err err = store_poll_value(shard->store, entry, &value);
+    if (err != OK) return err;
+    if (!decode_floor(value, &floor)) return ERR_CORRUPT;
     /* The other shard's clock may be behind, so expired records count as evicted. */
     const uint64_t expired_ms =
         moment_of(shard->now.log_ms, floor.offset_ms - (int64_t)floor.retention_ms).wall_ms;
     *sequence = larger(floor.sequence, expired_ms * 1000 + 999);
-    return true;
+    return OK;
 }
 
 bool once_timed_raise_floor(struct eval *eval, uint64_t sequence)

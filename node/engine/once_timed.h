@@ -30,8 +30,9 @@ uint64_t once_timed_expiry_ms(struct eval *eval, uint64_t sequence);
 void once_timed_evict(struct eval *eval);
 
 struct slice once_timed_floor_key(void);
-/* Leader: sets *@sequence to the highest one that the applied records may lack, or 0. False if the floor is corrupt. */
-bool once_timed_export_floor(struct shard *shard, uint64_t *sequence);
+/* Leader: sets *@sequence to the highest one that the applied records may lack, or 0.
+ * Errors as for store_poll_value(). */
+enum err once_timed_export_floor(struct shard *shard, uint64_t *sequence);
 /* Raises the floor to at least @sequence. False if a value must be fetched first, or after an error reply. */
 bool once_timed_raise_floor(struct eval *eval, uint64_t sequence);
 

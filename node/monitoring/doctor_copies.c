@@ -11,6 +11,7 @@
 #include "node/engine/slots/ownership.h"
 #include "node/runtime/context.h"
 #include "storage/format/reserved.h"
+#include "storage/store_poll.h"
 
 #define UNDO_PREFIX RESERVED_IMPORT_PREFIX "undo:"
 #define HASH_DIGITS                                                                                \
@@ -190,17 +191,19 @@ static uint64_t name_size_of(struct slice key)
     return begin + HASH_DIGITS;
 }
 
-/* A marker that has just changed is in memory, so this waits for the disk at most once after a start. */
-static struct standby_status read_standby(struct store *store, const struct keydir_entry *entry)
+/* Returns false while the value is being read. */
+static bool read_standby(struct store *store, const struct keydir_entry *entry,
+                         struct standby_status *status)
 {
     const struct keydir_info info = keydir_info(entry);
     char text[VALUE_SIZE];
     struct slice value;
-    if (info.type != KEY_STRING || info.value_size >= VALUE_SIZE ||
-        store_value(store, entry, &value) != OK)
-        return (struct standby_status){0};
+    if (info.type != KEY_STRING || info.value_size >= VALUE_SIZE) return true;
+    const enum err err = store_poll_value(store, entry, &value);
+    if (err != OK) return err != ERR_AGAIN;
     finding_copy(text, sizeof text, value);
-    return standby_status_parse(text);
+    *status = standby_status_parse(text);
+    return true;
 }
 
 static void check_marker(struct core *core, const struct keydir_entry *entry, uint32_t database,
@@ -215,7 +218,8 @@ static void check_marker(struct core *core, const struct keydir_entry *entry, ui
         if (before->list[i].revision == info.revision) *marker = before->list[i];
     if (!doctor_speaks_for_shard(core)) return;
 
-    if (!is_undo && !marker->is_read) marker->standby = read_standby(core->shard->store, entry);
+    if (!is_undo && !marker->is_read && !read_standby(core->shard->store, entry, &marker->standby))
+        return;
     marker->is_read = true;
     struct copy_view copy = {.standby = marker->standby,
                              .idle_ms = core->now_ms - marker->changed_ms};

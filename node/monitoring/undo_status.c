@@ -48,6 +48,7 @@ static void sample_time(struct core *core, struct undo_sampler *sampler, uint64_
     struct store *store = core->shard->store;
     uint64_t *numbers = sampler->numbers;
     uint64_t wall_ms = 0;
+    sampler->records.is_background = true;
     enum err err = store_reach_time(store, &sampler->records, index, &wall_ms);
     /* The first entries of a cluster have no time. */
     while (err == OK && wall_ms == 0 && index < store_applied_index(store)) {

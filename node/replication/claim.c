@@ -276,7 +276,7 @@ static enum err record_move(struct core *core, struct peer *peer,
     peer->identity = *claimant;
     peer->is_known = false;
     peer->is_unlisted = peer->is_pending = true;
-    return peering_remember(core, before);
+    return peering_remember_now(core, before);
 }
 
 /* Returns true if the claimant is the member at a new address. Otherwise updates the objection of the hold. */

@@ -74,7 +74,7 @@ enum claim_opinion claim_poll_opinion(const struct core *core, uint64_t node_id,
     const struct peer *peer = peers_find(core->peers, node_id);
     if (peer == NULL || process == 0 || peer->offer_made.term != 0) return CLAIM_ABSTAIN;
     if (peer_process(&peer->identity) == process)
-        return core->peering->peers_unsaved ? CLAIM_AGREE : CLAIM_RECORDED;
+        return peering_is_saved(core->peering) ? CLAIM_RECORDED : CLAIM_AGREE;
     if (peer->is_connected) return ping_is_overdue(core, peer) ? CLAIM_ABSTAIN : CLAIM_VETO;
     LIST_EACH(const struct core_link, link, &core->peering->links, all) {
         if (link->hold.is_held && link->hold.poll.process == process) return CLAIM_AGREE;

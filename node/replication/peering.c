@@ -16,6 +16,7 @@
 #include "node/runtime/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/disk_blocking.h"
 #include "storage/store_disk.h"
 
 #define RECONNECT_MS 3000u /* Ample time for the members to dial a node that has restarted. */
@@ -33,6 +34,7 @@ enum err peering_save(struct core *core)
 
 void peering_record_version(struct core *core)
 {
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
     struct identity *identity = core->identity;
     const uint8_t level = cluster_version_logged(core->shard);
     bool *flag = NULL;
@@ -70,23 +72,46 @@ enum err peering_remember(struct core *core, uint64_t before)
         core->peering->peers_unsaved = true;
         follow_record_peers(core);
     }
-    if (!core->peering->peers_unsaved) return OK;
-    enum err err = identity_save_peers(core->disk, core->peers);
-    const bool has_store = core->shard->store != NULL;
-    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard->store)) {
-        err = identity_save_peers(core->disk, core->peers);
+    if (core->peering->peers_unsaved) {
+        core->peering->peers_unsaved = false;
+        core->peering->saver.wakeup_ms = &core->tick_ms;
+        identity_save_peers(&core->peering->saver, core->disk, core->peers);
     }
-    if (err == ERR_IO || err == ERR_READ_ONLY) {
-        fatal(EXIT_DISK, "file peers: %s", err_name(err));
+    return peering_poll_save(core);
+}
+
+enum err peering_poll_save(struct core *core)
+{
+    struct file_saver *saver = &core->peering->saver;
+    if (saver->is_busy) return ERR_AGAIN;
+    enum err err = file_saver_take_error(saver);
+    if (err == ERR_NOSPACE && core->shard->store != NULL) {
+        DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_DISK_FULL);
+        if (store_spend_reserve(core->shard->store)) {
+            identity_save_peers(saver, core->disk, core->peers);
+            file_saver_wait(saver);
+            err = file_saver_take_error(saver);
+        }
     }
-    core->peering->peers_unsaved = err != OK;
+    if (err == ERR_IO || err == ERR_READ_ONLY) fatal(EXIT_DISK, "file peers: %s", err_name(err));
+    core->peering->peers_unsaved |= err != OK;
     return err;
+}
+
+enum err peering_remember_now(struct core *core, uint64_t before)
+{
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
+    const enum err err = peering_remember(core, before);
+    if (err != ERR_AGAIN) return err;
+    file_saver_wait(&core->peering->saver);
+    return peering_poll_save(core);
 }
 
 /* Persists @flag about this node before it promises anything that an earlier copy of the directory would not know. */
 static enum err persist_flag(struct core *core, bool *flag)
 {
     if (*flag) return OK;
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_STARTUP);
     *flag = true;
     const enum err err = peering_save(core);
     if (err == ERR_IO || err == ERR_READ_ONLY) {
@@ -123,6 +148,7 @@ void peering_outdated(struct core *core)
 
 enum err peering_clear_outdated(struct core *core)
 {
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RESYNC);
     core->identity->is_outdated = false;
     const enum err err = peering_save(core);
     if (err == ERR_IO || err == ERR_READ_ONLY) fatal(EXIT_DISK, "file identity: %s", err_name(err));
@@ -241,6 +267,7 @@ void peering_lost(struct core *core, uint64_t node_id)
 
 enum err peering_reincarnate(struct core *core)
 {
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_STARTUP);
     identity_reincarnate(core->identity, hash64_seeded("renew", 5, core->seed));
     const enum err err = peering_save(core);
     if (err != OK) return err;

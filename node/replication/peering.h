@@ -12,6 +12,7 @@
 #include "raft/peer.h"
 #include "storage/base/err.h"
 #include "storage/base/list.h"
+#include "storage/file_saver.h"
 
 struct core;
 struct peer;
@@ -31,12 +32,14 @@ struct core_link {
     uint64_t welcomed; /* our start id, as sent to its node */
     uint64_t process;  /* The peer_process() of its node, once it is admitted. */
     struct claim_hold hold;
+    bool awaits_save; /* Its WELCOME and its frames wait until the file of peers is durable. */
 };
 
 struct peering {
     struct list links; /* Of struct core_link. */
     uint32_t link_count;
-    bool peers_unsaved;         /* The peer list has changes that are not on disk. */
+    bool peers_unsaved;         /* The peer list has changes that the saver lacks. */
+    struct file_saver saver;    /* Of the peer list. */
     bool roster_unsaved;        /* The roster has changes that are not on disk. */
     uint64_t roster_ms;         /* The earliest retry of that save. */
     uint64_t non_member_log_ms; /* When a rejected non-member was last logged. */
@@ -78,8 +81,17 @@ void peering_prepare_handshake(struct core *core);
 /* Returns a number that changes whenever this node's record of the peers' data directories changes. */
 uint64_t peering_known(const struct core *core);
 /* Persists what peers reported about themselves, before they get a reply. A wiped, restored or cloned data directory
- * is then rejected even after this node restarts. @before is the earlier result of peering_known(). */
+ * is then rejected even after this node restarts. @before is the earlier result of peering_known().
+ * ERR_AGAIN: the write is in progress, and a tick follows its completion. */
 enum err peering_remember(struct core *core, uint64_t before);
+/* Returns the outcome of that write, or ERR_AGAIN. */
+enum err peering_poll_save(struct core *core);
+/* Like peering_remember(), but it blocks. For a member that has moved. */
+enum err peering_remember_now(struct core *core, uint64_t before);
+static inline bool peering_is_saved(const struct peering *peering)
+{
+    return !peering->peers_unsaved && !peering->saver.is_busy && peering->saver.error == OK;
+}
 /* Records that a peer has seen the current start, so the next start must be distinct from it. */
 enum err peering_accepted(struct core *core);
 /* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone.

@@ -5,9 +5,11 @@
 
 #include "node/search/indexer.h"
 #include "storage/base/check.h"
+#include "storage/disk_blocking.h"
 
 bool checkpoint_has_files(struct disk *disk)
 {
+    DISK_MAY_BLOCK(disk, DISK_BLOCKING_STARTUP);
     struct buf names = {0};
     const bool has_files = disk->list(disk->context, CHECKPOINT_FOLDER, &names) == OK &&
                            names.size > 0 &&
@@ -33,6 +35,7 @@ void checkpoint_file_submit(struct checkpoint_file *file, struct disk *disk, str
 {
     CHECK(!file->is_busy);
     op.lane = op.kind == DISK_READ ? DISK_LANE_READ : DISK_LANE_BULK;
+    op.flow.id = file;
     op.name = file->name;
     op.done = note_done;
     op.owner = file;

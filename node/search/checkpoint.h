@@ -48,12 +48,12 @@ enum checkpoint_stage {
 /* Zero-initialized. */
 struct checkpoint_writer {
     enum checkpoint_stage stage;
-    struct indexer_index *index; /* NULL: it has been retired, or the file is only to be removed. */
+    struct indexer_index *index; /* NULL: it has been retired. */
     struct checkpoint_file file;
     uint32_t slot;     /* The next one to be written. */
     uint64_t revision; /* When it began. */
     uint64_t stop_ms;  /* Until then a stopping node waits. */
-    bool is_swept;     /* Every file belongs to an index. */
+    bool is_swept;     /* No file has lost its index since the last sweep began. */
 };
 
 /* ---- checkpoint.c ---------------------------------------------------------------------------- */

@@ -5,6 +5,7 @@
 #include "node/runtime/logger.h"
 #include "node/search/indexer_inner.h"
 #include "storage/base/mem.h"
+#include "storage/encrypted_disk.h"
 #include "storage/store_past.h"
 
 #define CHUNK_SIZE_MAX (DISK_UNSYNCED_MAX + 3 * CHECKPOINT_DOCUMENT_SIZE_MAX)
@@ -28,6 +29,8 @@ void checkpoint_begin_load(const struct indexer *indexer, struct indexer_index *
     struct checkpoint_file file;
     disk_file handle = -1;
     checkpoint_file_open(&file, index);
+    /* The wrapper would read the header. */
+    if (encrypted_disk_is_wrapper(disk)) disk = encrypted_disk_inner(disk);
     if (disk->open(disk->context, file.name, false, &handle) != OK) return;
     disk->close(disk->context, handle);
     index->checkpoint = (struct checkpoint){.exists = true,

@@ -105,8 +105,6 @@ void checkpoint_turn(struct indexer *indexer)
     if (writer->stage == CHECKPOINT_IDLE || writer->file.is_busy) return;
 
     if (writer->index == NULL) {
-        /* A file that cannot be removed is not tried again and again. */
-        if (writer->stage == CHECKPOINT_REMOVING && last->result == ERR_IO) writer->is_swept = true;
         checkpoint_close_writer(indexer);
     } else if (writer->stage == CHECKPOINT_REMOVING) {
         submit(indexer, CHECKPOINT_CREATING,
@@ -134,26 +132,18 @@ static bool has_owner(const struct indexer *indexer, const char *name)
     return false;
 }
 
-/* Begins to remove one file that belongs to no index. False if there is none. */
-static bool remove_orphan(struct indexer *indexer)
+/* Begins to remove one file that belongs to no index. The writer uses the same lane, so it cannot overtake that. */
+static void remove_orphan(struct indexer *indexer)
 {
-    struct disk *disk = indexer->core->shard->disk;
-    char *path = indexer->writer.file.name;
-    struct buf names = {0};
-    bool is_found = false;
-    if (disk->list(disk->context, CHECKPOINT_FOLDER, &names) != OK) names.size = 0;
-    for (uint64_t at = 0; at < names.size && !is_found;) {
-        const char *name = (const char *)names.data + at;
-        at += strlen(name) + 1;
-        is_found = strstr(name, CHECKPOINT_SUFFIX) != NULL &&
-                   snprintf(path, CHECKPOINT_NAME_SIZE, CHECKPOINT_FOLDER "/%s", name) <
-                       (int)CHECKPOINT_NAME_SIZE &&
-                   !has_owner(indexer, path);
+    struct file_sweep *sweep = &indexer->orphans;
+    if (!sweep->is_active && !indexer->writer.is_swept) {
+        indexer->writer.is_swept = true;
+        file_sweep_begin(sweep, indexer->core->shard->disk, CHECKPOINT_FOLDER);
     }
-    buf_close(&names);
-    if (is_found)
-        submit(indexer, CHECKPOINT_REMOVING, (struct disk_op){.kind = DISK_REMOVE, .file = -1});
-    return is_found;
+    for (const char *name; (name = file_sweep_next(sweep)) != NULL;) {
+        if (strstr(name, CHECKPOINT_SUFFIX) != NULL && !has_owner(indexer, sweep->path))
+            file_sweep_remove(sweep);
+    }
 }
 
 static bool is_due(const struct indexer_index *index, uint64_t now_ms)
@@ -200,7 +190,8 @@ void checkpoint_tick(struct indexer *indexer)
     /* The definition of a file may be in entries that have yet to be applied. */
     if (writer->stage != CHECKPOINT_IDLE || (!has_caught_up && !store_nospace(core->shard->store)))
         return;
-    if (!writer->is_swept) writer->is_swept = !remove_orphan(indexer);
+    remove_orphan(indexer);
+    if (indexer->orphans.is_active) return;
     INDEXER_EACH(index, &indexer->indexes)
     {
         if (writer->stage == CHECKPOINT_IDLE && core->stage == CORE_RUNNING &&

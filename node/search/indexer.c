@@ -9,10 +9,12 @@
 #include "node/search/indexer_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/store_past.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "storage/base/hash.h"
+#include "storage/store_poll.h"
 
 #define DOCUMENT_UNITS 4u
 #define RETRY_MS 250u
@@ -427,13 +429,27 @@ static void set_origin(const struct shard *shard, struct indexer_index *index,
     const struct store_changes *changes = store_changes(shard->store);
     const bool inherits = predecessor != NULL && predecessor->contents.schema.created_index ==
                                                      index->contents.schema.created_index;
+    index->definition_revision = revision;
     index->is_new = inherits ? indexer_is_optional(predecessor)
                              : revision_index(revision) > changes->opened_index;
     /* After a flush, writers have paid for all documents. */
     index->is_replacement = inherits && !predecessor->is_flushed && changes->rebuild.has_caught_up;
 }
 
-/* Definitions are few and small, and change rarely, so this may wait for the disk. */
+/* The store keeps a definition that it has just applied, so only a corrupt one is ever read in the background. */
+static enum err read_definition(struct shard *shard, const struct keydir_entry *entry,
+                                const struct indexer_index *index, struct slice *value)
+{
+    if (index != NULL && index->definition_revision == keydir_info(entry).revision) {
+        *value = index->definition;
+        return OK;
+    }
+    if (!store_changes(shard->store)->is_opened)
+        return store_poll_value(shard->store, entry, value);
+    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_STARTUP);
+    return store_value(shard->store, entry, value);
+}
+
 static void read_definitions(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
@@ -446,7 +462,7 @@ static void read_definitions(struct indexer *indexer)
         const struct slice key = keydir_entry_key(entry);
         struct indexer_index *index = find(indexer, key);
         struct slice value;
-        if (store_value(shard->store, entry, &value) != OK) {
+        if (read_definition(shard, entry, index, &value) != OK) {
             is_complete = false;
         } else if (index == NULL || index->is_flushed || !slice_equal(index->definition, value) ||
                    index->stored != databases_stored(shard, schema_key_database(key))) {
@@ -455,6 +471,7 @@ static void read_definitions(struct indexer *indexer)
             if (added != NULL) set_origin(shard, added, index, keydir_info(entry).revision);
         } else {
             index->is_listed = true;
+            index->definition_revision = keydir_info(entry).revision;
         }
     }
     store_changes(shard->store)->spaces = 0;
@@ -575,6 +592,7 @@ static void yield_to_writes(struct indexer *indexer, struct indexer_index *index
     struct indexer_index *successor = add(indexer, index->key, index->definition);
     CHECK(successor != NULL); /* It has been parsed before. */
     successor->has_yielded = true;
+    successor->definition_revision = index->definition_revision;
     retire(indexer, index);
 }
 
@@ -595,6 +613,7 @@ NOINLINE void indexer_turn(struct core *core)
     INDEXER_EACH(index, &indexer->retired)
     {
         if (indexer_keep_for_searches(core, index) || jobs_is_pinned(&shard->jobs, index)) continue;
+        if (index->checkpoint.loading != NULL && index->checkpoint.loading->is_busy) continue;
         (void)free_some(indexer, index, FREE_COUNT); /* The rest follows. */
         core->more = true;
         break;
@@ -683,6 +702,7 @@ void indexer_close(struct core *core)
     INDEXER_EACH(index, &indexer->indexes)(void) free_some(indexer, index, UINT64_MAX);
     INDEXER_EACH(index, &indexer->retired)(void) free_some(indexer, index, UINT64_MAX);
     checkpoint_close_writer(indexer);
+    file_sweep_close(&indexer->orphans);
     indexer_estimate_close(&indexer->estimate);
     buf_close(&indexer->counted_hashes);
     buf_close(&indexer->record_key);

@@ -29,10 +29,11 @@ struct indexer_index {
     struct list link;
     struct arena arena;
     struct slice key, definition; /* The reserved key and its value. */
-    uint64_t id;                  /* A hash of those, its stored database and its Raft group. */
-    uint8_t stored;               /* The stored number of its database. */
-    bool is_listed;               /* Its definition was found by the last pass over all of them. */
-    bool is_being_changed;        /* The fiber is in the middle of a document. */
+    uint64_t definition_revision;
+    uint64_t id;           /* A hash of those, its stored database and its Raft group. */
+    uint8_t stored;        /* The stored number of its database. */
+    bool is_listed;        /* Its definition was found by the last pass over all of them. */
+    bool is_being_changed; /* The fiber is in the middle of a document. */
     /* The scan of the existing keys, one prefix after the other. */
     bool is_building;
     bool is_flushed;     /* Its database was flushed, and it is about to be replaced. */

@@ -13,6 +13,7 @@
 
 #include "node/search/extract.h"
 #include "node/search/indexer.h"
+#include "storage/file_sweep.h"
 
 #define INDEXER_ROOM_SIZE (16u * 1024u)
 #define INDEXER_CHARGES 256u
@@ -54,6 +55,7 @@ struct indexer {
     uint64_t counted_seed;     /* with the last seed. */
     struct buf record_key;
     struct checkpoint_writer writer;
+    struct file_sweep orphans; /* Removes the checkpoints that belong to no index. */
     bool has_waiters;
     /* A member may run release 0.5 or return to it, where all memory of an index counts toward the limit. This
      * applies to indexes of this enum schema_version and later, since others may be from release 0.4; 0: to none. */

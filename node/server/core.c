@@ -45,6 +45,7 @@
 #include "node/transactions/twopc/twopc.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/store_disk.h"
 #include "storage/store_snapshot.h"
 #include "node/server/wait_tick.h"
@@ -342,6 +343,7 @@ static COLD void fail(struct core *core, enum err err, const char *message)
 /* A turn while the log is being repaired: there are only the other nodes. */
 static COLD void turn_repairing(struct core *core, char *message)
 {
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_STARTUP);
     /* Who was removed meanwhile gets nothing from the others. */
     if (core->stage != CORE_RUNNING || core->peers->self_removed) {
         core->stage = CORE_STOPPED;

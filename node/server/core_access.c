@@ -74,7 +74,7 @@ void core_access_turn(struct core *core)
     if (applied == users->looked_index && users->version == users->saved && !users->is_ahead)
         return;
     users->looked_index = applied;
-    if (!list_empty(&core->flushes->confirmed)) flushes_report(core);
+    if (!list_empty(&core->flushes->confirmed) && !flushes_report(core)) users->looked_index = 0;
     /* Most clusters without users have fewer bytes of reserved values than the version of the users takes. */
     if (users->version == 0 && users->saved == 0 &&
         keydir_reserved(store_keys(core->shard->store)).size < sizeof users->version)

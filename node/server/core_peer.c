@@ -27,6 +27,7 @@
 
 #define LINKS_MAX (4u * PEERS_MAX)
 #define SAY_AGAIN_MS 60000u
+#define UNSAVED_INPUT_SIZE_MAX MIB /* Of a link that awaits the save. Its node dials again. */
 #define UNSAVED "its identity cannot be saved to disk, so it must reconnect: "
 
 static void close_link(struct core *core, struct core_link *link);
@@ -178,8 +179,9 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
         claim_welcomed(core, peer);
         if (addresses_welcomed(core, peer)) follow_list(core);
         addresses_correct(peer);
+        /* The peer's frames arrive on its own connection, which waits for the save. */
         err = peering_remember(core, before);
-        if (err == OK) err = peering_accepted(core);
+        if (err == OK || err == ERR_AGAIN) err = peering_accepted(core);
         if (err != OK) (void)snprintf(message, sizeof message, UNSAVED "%s", err_name(err));
     }
     if (err != OK) {
@@ -304,7 +306,7 @@ static void supersede(struct core *core, const struct core_link *link)
 static void send_answer(struct core *core, struct core_link *link)
 {
     struct buf *out = &link->link.out;
-    if (out->size == 0) return;
+    if (out->size == 0 || link->awaits_save) return;
     (void)core->net->link_send(core->net->context, link->connection, out->data, out->size);
     out->size =
         0; /* A handshake's answer fits any socket buffer; if not, the dialler dials again. */
@@ -386,10 +388,14 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
 }
 
 /* The first answer to a node that dialled us. What it said of itself is on the disk before that leaves. */
-static COLD enum err greet_link(struct core *core, struct core_link *link, uint64_t before)
+static COLD enum err greet_link(struct core *core, struct core_link *link, uint64_t before,
+                                bool has_frame)
 {
-    const enum err err = peering_remember(core, before);
-    if (err != OK) {
+    /* Only a node that was held at a new address can have sent a frame after its HELLO. */
+    const enum err err = has_frame ? peering_remember_now(core, before)
+                                   : peering_remember(core, before);
+    link->awaits_save = err == ERR_AGAIN;
+    if (err != OK && err != ERR_AGAIN) {
         link->link.out.size = 0;
         return err;
     }
@@ -473,13 +479,17 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     }
     if (inner->from == 0 && inner->certified != NULL) learn_names(core);
     link_feed(inner, slice_of(data, size));
+    if (link->awaits_save) {
+        if (inner->in.size > UNSAVED_INPUT_SIZE_MAX) close_link(core, link);
+        return;
+    }
     for (;;) {
         const bool is_handshake = inner->from == 0;
         const uint64_t before = is_handshake ? peering_known(core) : 0;
         if (is_handshake && !may_shake_hands(core, link)) return;
         err = link_next(core->peers, inner, core->now_ms, &frame, message);
         if (is_handshake && inner->from != 0) {
-            const enum err saved = greet_link(core, link, before);
+            const enum err saved = greet_link(core, link, before, err != ERR_MORE);
             if (saved != OK) {
                 err = saved;
                 (void)snprintf(message, sizeof message, UNSAVED "%s", err_name(err));
@@ -516,6 +526,35 @@ static void resume_held_links(struct core *core)
         core_link_bytes(core, &held[i]->link, (const uint8_t *)"", 0);
 }
 
+static struct core_link *find_unsaved_link(const struct core *core)
+{
+    LIST_EACH(struct core_link, link, &core->peering->links, all) {
+        if (link->awaits_save) return link;
+    }
+    return NULL;
+}
+
+static void resume_saved_links(struct core *core)
+{
+    enum err err = peering_poll_save(core);
+    /* Another caller may have taken the error of the write that these links await. */
+    if (err == OK && find_unsaved_link(core) != NULL)
+        err = peering_remember(core, peering_known(core));
+    for (struct core_link *link; err != ERR_AGAIN && (link = find_unsaved_link(core)) != NULL;) {
+        link->awaits_save = false;
+        if (err == OK) {
+            core_link_bytes(core, &link->link, (const uint8_t *)"", 0);
+            core->more = true;
+            continue;
+        }
+        char message[256];
+        (void)snprintf(message, sizeof message, UNSAVED "%s", err_name(err));
+        core->stats.links_refused++;
+        say_closed(core, link->link.from, link->link.from, message);
+        close_link(core, link);
+    }
+}
+
 /* Closes the link of a removed member, which may be idle. On reconnect, that node is notified of its removal. */
 static void part_with(struct core *core, struct core_link *link)
 {
@@ -529,6 +568,8 @@ void core_tick_links(struct core *core)
 {
     pubsub_tick(core);
     peering_watch_leader(core);
+    repair_records_tick(core->shard, core->now_ms);
+    resume_saved_links(core);
     resume_held_links(core);
     claim_tick(core);
     rejoin_tick(core);

@@ -104,7 +104,9 @@ static inline void fixture_run(struct fixture *fixture, uint64_t ms)
         fixture->now_ms++;
         fixture->wall_ms++;
         (void)sim_disk_turn(&fixture->disk, fixture->now_ms);
+        fixture->disk.is_serving = true;
         core_turn(fixture->core, fixture->now_ms, fixture->wall_ms);
+        fixture->disk.is_serving = false;
         fixture_check(fixture->core);
     } while (fixture->now_ms < end);
 }

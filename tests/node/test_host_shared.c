@@ -148,11 +148,14 @@ TEST(host_loads, shrinkage_lasts_across_restarts_until_the_index_grows)
     struct host_shrinkage shrinkage = host_shrinkage_read(disk);
     host_shrinkage_update(&shrinkage, disk, 100, 10);
     host_shrinkage_update(&shrinkage, disk, 30, 10);
+    file_saver_wait(&shrinkage.saver);
     shrinkage = host_shrinkage_read(disk);
     host_shrinkage_update(&shrinkage, disk, 30, 10);
     host_shrinkage_update(&shrinkage, disk, 35, 10);
+    file_saver_wait(&shrinkage.saver);
     EXPECT_EQ(host_shrinkage_read(disk).saved_size, 70);
     host_shrinkage_update(&shrinkage, disk, 200, 10);
+    file_saver_wait(&shrinkage.saver);
     EXPECT_EQ(host_shrinkage_read(disk).saved_size, 0);
     delete_disks();
 }

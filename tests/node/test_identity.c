@@ -266,7 +266,10 @@ TEST(identity, the_rows_of_peers)
     peers.list[1].identity.directory_id = 33;
     peers.list[1].identity.incarnation = 4;
     peers.list[1].identity.start_id = 44;
-    EXPECT_EQ(identity_save_peers(&disk.disk, &peers), OK);
+    struct file_saver saver = {0};
+    identity_save_peers(&saver, &disk.disk, &peers);
+    file_saver_wait(&saver);
+    EXPECT_EQ(saver.error, OK);
     const struct slice bytes = sim_disk_file(&disk, "peers");
     EXPECT_EQ(identity_decode_peer(bytes, 1, &row), OK);
     EXPECT_EQ(row.node_id, 3);
@@ -307,7 +310,10 @@ TEST(identity, peers_of_version_1_have_no_start_ids)
     EXPECT_EQ(peers.list[1].identity.directory_id, 30);
     EXPECT_EQ(peers.list[1].identity.incarnation, 300);
     EXPECT_EQ(peers.list[1].identity.start_id, 0);
-    EXPECT_EQ(identity_save_peers(&disk.disk, &peers), OK);
+    struct file_saver saver = {0};
+    identity_save_peers(&saver, &disk.disk, &peers);
+    file_saver_wait(&saver);
+    EXPECT_EQ(saver.error, OK);
     EXPECT_EQ(get_u32(sim_disk_file(&disk, "peers").data + 8), 2);
     EXPECT_EQ(identity_load_peers(&disk.disk, &peers, message), OK);
     EXPECT_EQ(peers.list[0].identity.incarnation, 200);

@@ -73,7 +73,7 @@ static void read_file(struct store *store, const struct log_file *file, struct b
     sim_disk_settle(&f.disk);
     EXPECT_EQ(store_piece_take(store, &piece, &bytes), OK);
     buf_append(out, bytes.data, bytes.size);
-    store_piece_close(store, &piece);
+    store_piece_close(&piece);
 }
 
 /* A backup of the node in @f, on the catalog. */

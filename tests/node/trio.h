@@ -216,8 +216,10 @@ static inline void trio_run(struct trio *trio, uint64_t ms)
             if (member->is_frozen) continue;
             if (at == 2) let_second_stand_first(member);
             (void)sim_disk_turn(&member->disk, trio->now_ms);
+            member->disk.is_serving = true;
             core_turn(member->core, trio->now_ms,
                       1700000000000 + trio->now_ms + (uint64_t)member->ahead_ms);
+            member->disk.is_serving = false;
             fixture_check(member->core);
         }
     }

@@ -7,6 +7,7 @@
 #include "node/types/blocks.h"
 #include "node/types/collection_raw.h"
 #include "node/types/hll.h"
+#include "storage/disk_blocking.h"
 #include "storage/format/compress.h"
 #include "storage/store_inner.h"
 
@@ -31,6 +32,7 @@ static bool append_value(struct slice stored, bool is_packed, struct buf *out)
 /* store_value() would overwrite buffers that the command borrows, and start the repair of what it cannot read. */
 static bool read_entry(struct store *store, const struct keydir_entry *entry, struct buf *out)
 {
+    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_ORACLE);
     const struct keydir_info info = keydir_info(entry);
     if (info.is_inline) return append_value(info.inline_value, info.is_packed, out);
 

@@ -216,6 +216,8 @@ TEST(health, a_node_with_a_slow_shard_thread_is_avoided)
 {
     for (uint32_t offset = 0; offset < 2; offset++) {
         const uint32_t sick = (begin(2) + offset) % NODES;
+        /* Idle probes are nearly 18 throttling periods apart, and must not all find the thread awake. */
+        sim_run_for(sim, 100);
         throttle(1u << sick, RECOVERY_MS);
         expect_avoided(sick, false);
         EXPECT_TRUE(has_finding("cpu_starved", sick));

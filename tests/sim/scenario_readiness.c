@@ -144,6 +144,8 @@ TEST(readiness, some_node_is_ready_after_all_have_restarted)
         struct sim *sim = begin(shard, 4);
         for (uint32_t node = 0; node < NODES; node++) restart(sim, node);
         await_ready(sim, 0);
+        /* The node may have yet to apply the entry that defines the index. */
+        for (uint32_t i = 0; i < 100 && !is_rebuilding(sim, shard, 0); i++) sim_run_for(sim, 5);
         EXPECT_TRUE(is_rebuilding(sim, shard, 0));
         for (uint32_t i = 0; i < 1000; i++) {
             EXPECT_TRUE(is_ready(sim, 0) || is_ready(sim, 1) || is_ready(sim, 2));

@@ -176,7 +176,7 @@ TEST(slot_share, a_read_that_began_in_isolation_is_checked_again)
 /* The node ends up with the same slots. They have other keys, which no master would report to this client. */
 TEST(slot_share, a_scan_fails_if_placement_rules_change_while_it_waits)
 {
-    struct sim *sim = begin(12);
+    struct sim *sim = begin(13);
     struct sim_session *client = connect_cluster(sim, 1);
     struct sim_host *master = &sim_shard_leader(sim, 2)->host;
     fill(sim);

@@ -1,6 +1,9 @@
 /* scenario_slow_reads.c - commands that wait for values from a slow disk. */
 #include "tests/sim/scenario_shard.h"
 
+#include "node/runtime/context.h"
+#include "raft/replica.h"
+
 #define FIELD_COUNT 24u
 #define READ_MS 100u
 
@@ -101,5 +104,49 @@ TEST(slow_reads, a_search_resumes_although_the_indexer_reads_for_another_index)
         EXPECT_LT(READ_MS / 2, elapsed_ms);
         EXPECT_LT(elapsed_ms, (elapsed_ms < READ_MS * 3 / 2 ? READ_MS : 2 * READ_MS) + 5);
     }
+    scenario_end(sim);
+}
+
+/* After the restart the definition is applied from the disk, and a later change must not read it again. */
+TEST(slow_reads, a_search_index_never_disappears_while_its_definition_is_cold)
+{
+    struct sim *sim = scenario_begin(1, 1, 1);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "FT.CREATE i SCHEMA f1 TAG f2 TAG f3 TAG"), "+OK\r\n");
+    scenario_set(sim, NOBODY, "later", 1);
+    sim_crash(sim, 0, false);
+    sim->nodes[0].disk.cold_percent = 100;
+    sim->nodes[0].disk.read_delay = READ_MS * SIM_MS;
+    EXPECT_TRUE(sim_start(sim, 0));
+    EXPECT_TRUE(sim_wait_leader(sim, 5000));
+
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "FT.SEARCH i * LIMIT 0 0"), "*1\r\n:0\r\n");
+    sim_run_for(sim, 5000);
+    EXPECT_TEXT(scenario_call(client, "FT.CREATE j SCHEMA f1 TAG"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(client, "FT.SEARCH i * LIMIT 0 0"), "*1\r\n:0\r\n");
+    scenario_end(sim);
+}
+
+TEST(slow_metadata, a_restarted_peer_is_heard_only_once_its_start_is_recorded)
+{
+    struct sim *sim = scenario_begin(3, 3, 1);
+    const uint32_t leader = sim_leader(sim);
+    const uint32_t other = (leader + 1) % 3;
+    struct sim_node *node = &sim->nodes[leader];
+    const uint64_t id = sim->nodes[other].core->peers->self.node_id;
+    sim_run_for(sim, 500);
+    sim_crash(sim, other, false);
+    sim_run_for(sim, 100);
+    const uint64_t match = replica_match(core_replica(node->core), id);
+    node->disk.log_goes_on = true;
+    node->disk.stalled_until = sim->now + 1000 * SIM_MS;
+    EXPECT_TRUE(sim_start(sim, other));
+
+    sim_run_for(sim, 500);
+    EXPECT_TEXT(sim_ask(sim, leader, 100, "INCR n"), ":1\r\n");
+    sim_run_for(sim, 200);
+    EXPECT_EQ(replica_match(core_replica(node->core), id), match);
+    sim_run_for(sim, 1000);
+    EXPECT_LT(match, replica_match(core_replica(node->core), id));
     scenario_end(sim);
 }

@@ -209,7 +209,7 @@ static struct sim_session *invalidate_during_query(struct sim *sim, uint32_t sha
 
 TEST(twopc_tracking, invalidation_overtakes_a_short_reply_in_slices)
 {
-    struct sim *sim = begin(81);
+    struct sim *sim = begin(82);
     struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 2500,
                                                         query_has_begun);
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));

@@ -439,9 +439,11 @@ static void turn(struct sim *sim, struct sim_node *node)
     if (node->core == NULL || sim_node_frozen(node)) return; /* The thaw wakes it. */
     const uint64_t now_ms = sim_node_now_ms(node);
     sim->counts.turns++;
+    node->disk.is_serving = true;
     (void)sim_disk_turn(&node->disk, sim->now);
     sim_host_turn(sim, node);
     core_turn(node->core, now_ms, sim_node_wall_ms(node));
+    node->disk.is_serving = false;
     if (core_failed(node->core) == EXIT_DISK && node->disk.stalled_until > sim->now) {
         sim_crash(sim, node->number, false); /* As it must on a disk that does nothing any more. */
         return;
@@ -487,7 +489,9 @@ static void disk_event(struct sim *sim, struct sim_node *node)
 {
     node->disk_at = UINT64_MAX;
     /* What completes is told to the loop: a frozen process hears of it later. */
+    node->disk.is_serving = true;
     if (!sim_node_frozen(node) && sim_disk_turn(&node->disk, sim->now)) sim_wake(sim, node->id);
+    node->disk.is_serving = false;
     if (!sim_node_frozen(node)) follow_disk(node);
 }
 

@@ -5,6 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 #include "storage/encrypted_disk.h"
 
 #define BLOCK_SIZE 4096u
@@ -145,6 +146,10 @@ static struct change change_of_op(const struct sim_disk *disk, const struct disk
     case DISK_TRIM:
         change.kind = op->kind == DISK_WRITE ? CHANGE_WRITE : CHANGE_TRIM;
         change.size = op->kind == DISK_TRIM ? op->size : 0;
+        if (op->kind == DISK_TRIM && op->file < 0) {
+            change.file = sim_image_find(&disk->image, op->name);
+            break;
+        }
         CHECK(op->file >= 0 && (uint32_t)op->file < disk->handle_count);
         CHECK(disk->handles[op->file].file != NULL); /* Closed while an operation was under way. */
         CHECK(disk->handles[op->file].is_writable);
@@ -162,11 +167,14 @@ static struct change change_of_op(const struct sim_disk *disk, const struct disk
 }
 
 /* Runs the wrapper's part of @op, unless a stop has done so. False: that has completed it. */
-static bool prepare(struct disk_op *op)
+static bool prepare(struct sim_disk *disk, struct disk_op *op)
 {
-    if (op->prepare != NULL && !op->prepare(op)) return false;
-    op->prepare = NULL;
-    return true;
+    const bool was_serving = disk->is_serving;
+    disk->is_serving = false; /* This is the lane's thread. */
+    const bool is_pending = op->prepare == NULL || op->prepare(op);
+    disk->is_serving = was_serving;
+    if (is_pending) op->prepare = NULL;
+    return is_pending;
 }
 
 /* ---- stop and crash ------------------------------------------------------------------------------- */
@@ -196,8 +204,10 @@ static void stop_with(struct sim_disk *disk, bool power, const struct change *un
     sim_image_copy(&disk->image, &disk->survivors);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
         struct disk_op *op = disk->lanes[i].first;
-        if (op == NULL || op->kind == DISK_READ || !prepare(op)) continue;
+        if (op == NULL || op->kind == DISK_READ || op->kind == DISK_LIST || !prepare(disk, op))
+            continue;
         const struct change change = change_of_op(disk, op);
+        if (change.kind == CHANGE_TRIM && change.file == NULL) continue;
         change_tear(disk, &disk->survivors, &change);
     }
     if (under_way != NULL) change_tear(disk, &disk->survivors, under_way);
@@ -262,6 +272,13 @@ static void change_count(struct sim_disk *disk, const struct change *change, boo
 
 /* ---- struct disk: synchronous --------------------------------------------------------------------- */
 
+/* Every call that would wait for a real device passes here. The stack trace names the caller. */
+static void check_may_block(const struct sim_disk *disk)
+{
+    const bool blocks_event_loop = disk->is_serving && disk->disk.blocking == DISK_BLOCKING_NEVER;
+    CHECK(!blocks_event_loop);
+}
+
 static disk_file handle_add(struct sim_disk *disk, struct sim_file *file, bool writable)
 {
     if (disk->handle_count == disk->handle_capacity) {
@@ -317,7 +334,7 @@ static bool is_unreadable(const struct sim_disk *disk, const struct sim_file *fi
     return disk->read_error_end == 0 || offset < disk->read_error_end;
 }
 
-static enum err do_read(void *context, disk_file file, uint64_t offset, void *data, uint64_t size)
+static enum err read_file(void *context, disk_file file, uint64_t offset, void *data, uint64_t size)
 {
     const struct sim_disk *disk = context;
     const struct sim_file *found = handle_file(disk, file);
@@ -327,6 +344,12 @@ static enum err do_read(void *context, disk_file file, uint64_t offset, void *da
     return OK;
 }
 
+static enum err do_read(void *context, disk_file file, uint64_t offset, void *data, uint64_t size)
+{
+    check_may_block(context);
+    return read_file(context, file, offset, data, size);
+}
+
 static enum err do_read_now(void *context, disk_file file, uint64_t offset, void *data,
                             uint64_t size)
 {
@@ -334,7 +357,7 @@ static enum err do_read_now(void *context, disk_file file, uint64_t offset, void
     if (disk->cold_percent > 0 && prng_below(&disk->prng, 100) < disk->cold_percent) {
         return ERR_AGAIN;
     }
-    return do_read(context, file, offset, data, size);
+    return read_file(context, file, offset, data, size);
 }
 
 /* Would @size more bytes for a new or longer file fit? Counts the refusals. */
@@ -371,7 +394,7 @@ static enum err change_refuse(struct sim_disk *disk, const struct change *change
         /* fall through */
     case CHANGE_REMOVE:
         return sim_image_find(&disk->image, change->name) != NULL ? OK : ERR_NOT_FOUND;
-    case CHANGE_TRIM: return OK;
+    case CHANGE_TRIM: return change->file != NULL ? OK : ERR_NOT_FOUND;
     }
     UNREACHABLE();
 }
@@ -379,6 +402,7 @@ static enum err change_refuse(struct sim_disk *disk, const struct change *change
 static enum err change_run(struct sim_disk *disk, const struct change *change, bool is_op,
                            struct sim_file **made)
 {
+    if (!is_op) check_may_block(disk);
     const enum err err = change_refuse(disk, change);
     if (err != OK) return err;
     change_count(disk, change, is_op);
@@ -430,6 +454,7 @@ static enum err do_make_folder(void *context, const char *name)
     struct sim_disk *disk = context;
     const uint64_t size = strlen(name);
     CHECK(size <= SIM_DISK_NAME_MAX);
+    check_may_block(disk);
     if (sim_image_has_folder(&disk->image, name, size)) return OK;
     if (!sim_image_has_folder(&disk->image, name, sim_image_folder_size(name)))
         return ERR_NOT_FOUND;
@@ -440,12 +465,17 @@ static enum err do_make_folder(void *context, const char *name)
     return OK;
 }
 
-static enum err do_list(void *context, const char *folder, struct buf *names)
+static enum err list_folder(const struct sim_disk *disk, const char *folder, struct buf *names)
 {
-    const struct sim_disk *disk = context;
     if (!sim_image_has_folder(&disk->image, folder, strlen(folder))) return ERR_NOT_FOUND;
     sim_image_names(&disk->image, folder, names);
     return OK;
+}
+
+static enum err do_list(void *context, const char *folder, struct buf *names)
+{
+    check_may_block(context);
+    return list_folder(context, folder, names);
 }
 
 static enum err do_space(void *context, uint64_t *available)
@@ -489,7 +519,7 @@ static enum err read_op(struct sim_disk *disk, const struct disk_op *op)
         const enum err err = do_open(disk, op->name, false, &file);
         if (err != OK) return err;
     }
-    const enum err err = do_read(disk, file, op->offset, op->into, op->size);
+    const enum err err = read_file(disk, file, op->offset, op->into, op->size);
     if (op->file < 0) do_close(disk, file);
     return err;
 }
@@ -515,9 +545,11 @@ static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
         disk->latency_min; /* Enough to tell a slow disk from the others. */
     if (op->lane == DISK_LANE_READ) op->elapsed_us += disk->read_delay;
     struct sim_file *made = NULL;
-    const bool is_pending = prepare(op);
+    const bool is_pending = prepare(disk, op);
     if (is_pending && op->kind == DISK_READ) {
         op->result = read_op(disk, op);
+    } else if (is_pending && op->kind == DISK_LIST) {
+        op->result = list_folder(disk, op->name, op->into);
     } else if (is_pending) {
         const struct change change = change_of_op(disk, op);
         if (op->kind == DISK_WRITE && op->unused > 0 && !disk->is_spoiled)
@@ -544,6 +576,7 @@ static void do_wait(void *context, struct disk_op *op)
     const struct disk_op *at = lane->first;
     while (at != NULL && at != op) at = at->next;
     if (at == NULL) return; /* It is complete already. */
+    check_may_block(disk);
     bool done = false;
     while (!done) {
         done = lane->first == op;

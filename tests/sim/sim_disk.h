@@ -63,6 +63,8 @@ struct sim_disk {
     uint64_t now;    /* of the last sim_disk_turn(), in whatever unit the caller counts */
 
     /* Free to set at any time. */
+    bool
+        is_serving; /* The caller is an event loop, which must not block (storage/disk_blocking.h). */
     uint64_t capacity;      /* bytes; UINT64_MAX from the start. Counts whole blocks of 4096 */
     uint64_t latency_min;   /* of a submitted operation, in the unit of now */
     uint64_t latency_max;   /* not below latency_min */

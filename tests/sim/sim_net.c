@@ -399,6 +399,7 @@ static void give_bytes(struct sim *sim, struct sim_conn *conn, uint32_t end, str
         return;
     }
     struct sim_node *node = end_node(sim, conn, end);
+    node->disk.is_serving = true;
     if (conn->kind == SIM_CONN_CLIENT && sim->options.is_preparsed) {
         give_commands(node->core, conn->handle, bytes);
     } else if (conn->kind == SIM_CONN_CLIENT) {
@@ -408,6 +409,7 @@ static void give_bytes(struct sim *sim, struct sim_conn *conn, uint32_t end, str
     } else if (!conn->is_broken) {
         core_peer_bytes(node->core, conn->peer_id, bytes.data, bytes.size);
     }
+    node->disk.is_serving = false;
     sim_wake(sim, node->id);
 }
 
@@ -438,6 +440,7 @@ void sim_net_lost(struct sim *sim, struct sim_conn *conn, uint32_t end)
         }
         void *handle = conn->handle;
         conn->is_open[end] = false;
+        node->disk.is_serving = true;
         if (conn->kind == SIM_CONN_CLIENT) {
             core_client_closed(node->core, handle);
         } else if (end == 1) {
@@ -447,6 +450,7 @@ void sim_net_lost(struct sim *sim, struct sim_conn *conn, uint32_t end)
             redial(sim, node->id, conn->to);
             core_peer_down(node->core, conn->peer_id);
         }
+        node->disk.is_serving = false;
         sim_wake(sim, node->id);
     }
     conn->pipes[end].is_ending = true;

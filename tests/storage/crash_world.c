@@ -1,3 +1,4 @@
+#include "storage/store_chunk.h"
 #include "storage/store_snapshot.h"
 #include "tests/storage/crash_world.h"
 
@@ -395,10 +396,10 @@ static enum err install_piece(struct world *world, struct world *source, uint64_
     struct slice bytes;
     if (size > piece) size = piece;
     CHECK(store_piece_begin(source->store, &data, file_id, offset, size) == OK);
-    source->disk.disk.wait(source->disk.disk.context, &data.op);
+    source->disk.disk.wait(source->disk.disk.context, &data.chunk->op);
     CHECK(store_piece_take(source->store, &data, &bytes) == OK);
     err = store_install_chunk(world->store, file_id, offset, bytes);
-    store_piece_close(source->store, &data);
+    store_piece_close(&data);
     return err;
 }
 

@@ -439,7 +439,7 @@ static inline enum err model_ship_read(struct model *model, uint64_t file_id, ui
     sim_disk_settle(&model->disk);
     err = store_piece_take(model->store, &piece, &bytes);
     if (err == OK) buf_append(out, bytes.data, bytes.size);
-    store_piece_close(model->store, &piece);
+    store_piece_close(&piece);
     return err;
 }
 

@@ -206,6 +206,7 @@ static enum call call_of(const struct disk_op *op)
     case DISK_WRITE: return op->lane == DISK_LANE_LOG ? CALL_OP_WRITE : CALL_OP_WRITE_OTHER;
     case DISK_CREATE: return CALL_OP_CREATE;
     case DISK_REPLACE: return CALL_OP_REPLACE;
+    case DISK_LIST:
     case DISK_READ: return CALL_OP_READ;
     case DISK_REMOVE: return CALL_OP_REMOVE;
     case DISK_TRIM: return CALL_OP_TRIM;

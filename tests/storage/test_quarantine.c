@@ -143,8 +143,9 @@ TEST(quarantine, setting_aside_leaves_only_the_vote_and_goes_on_after_a_crash)
         EXPECT_TRUE(sim_disk_exists(&disk, FOLDER "/aside-2/00000001.log"));
         EXPECT_TRUE(sim_disk_exists(&disk, FOLDER "/aside-2/00000001.idx"));
 
-        EXPECT_FALSE(quarantine_discard(&quarantine, &disk.disk, FOLDER, 2));
-        EXPECT_TRUE(quarantine_discard(&quarantine, &disk.disk, FOLDER, 2));
+        struct file_sweep sweep = {0};
+        while (!quarantine_discard(&quarantine, &disk.disk, FOLDER, &sweep))
+            EXPECT_TRUE(sim_disk_step(&disk));
         EXPECT_FALSE(sim_disk_exists(&disk, FOLDER "/aside-2/MANIFEST"));
         EXPECT_TRUE(sim_disk_exists(&disk, FOLDER "/aside-1/old"));
         sim_disk_close(&disk);

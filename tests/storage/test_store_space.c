@@ -421,9 +421,9 @@ static enum err file_read(uint64_t id)
     struct store_piece piece = {0};
     struct slice bytes;
     enum err err = store_piece_begin(model.store, &piece, id, 0, 4096);
-    while (err == OK && !piece.is_done && sim_disk_step(&model.disk)) continue;
+    while (err == OK && !store_piece_is_done(&piece) && sim_disk_step(&model.disk)) continue;
     if (err == OK) err = store_piece_take(model.store, &piece, &bytes);
-    store_piece_close(model.store, &piece);
+    store_piece_close(&piece);
     return err;
 }
 

@@ -1,7 +1,9 @@
 /* Tests of storage/store_value.c: values at once or in the background, and what a disk that lies does to them. */
 #include "tests/storage/store_model.h"
 
+#include "storage/segment.h"
 #include "storage/store_cache.h"
+#include "storage/store_poll.h"
 #include "storage/store_probe.h"
 
 static struct model model; /* too big for the stack */
@@ -206,5 +208,60 @@ TEST(store_value, closing_waits_for_what_is_being_read)
         store_read_close(&reads[i]);
     }
     model_open(&model);
+    end(value);
+}
+
+TEST(store_poll, a_cold_value_is_read_once_and_kept_for_a_while)
+{
+    uint8_t *value = NULL;
+    struct slice read;
+    const struct keydir_entry *entry = begin(9000, true, &value);
+    model.disk.cold_percent = 100;
+    model.disk.is_serving = true;
+    EXPECT_EQ(store_poll_value(model.store, entry, &read), ERR_AGAIN);
+    store_poll_turn(model.store, 1);
+    store_poll_turn(model.store, 10000); /* A read in progress does not expire. */
+    EXPECT_EQ(store_poll_value(model.store, entry, &read), ERR_AGAIN);
+
+    sim_disk_settle(&model.disk);
+    store_poll_turn(model.store, 10000);
+    EXPECT_EQ(store_poll_value(model.store, entry, &read), OK);
+    expect_stored(read, false, value, 9000);
+    store_poll_turn(model.store, 10000 + STORE_POLL_KEEP_MS);
+    EXPECT_EQ(store_poll_value(model.store, entry, &read), ERR_AGAIN);
+    model.disk.is_serving = false;
+    end(value);
+}
+
+TEST(store_poll, a_failed_read_is_reported_and_then_retried)
+{
+    uint8_t *value = NULL;
+    struct slice read;
+    const struct keydir_entry *entry = begin(900, false, &value);
+    model.disk.cold_percent = 100;
+    char name[SEGMENT_NAME_SIZE];
+    segment_name(name, model.config.folder, keydir_info(entry).place.file);
+    memcpy(model.disk.read_error, name, strlen(name) + 1);
+    for (uint32_t i = 0; i < 2; i++) {
+        EXPECT_EQ(store_poll_value(model.store, entry, &read), ERR_AGAIN);
+        sim_disk_settle(&model.disk);
+        EXPECT_EQ(store_poll_value(model.store, entry, &read), i == 0 ? ERR_IO : OK);
+        model.disk.read_error[0] = 0;
+    }
+    end(value);
+}
+
+TEST(store_poll, the_timestamp_of_an_old_entry_comes_from_the_disk)
+{
+    uint8_t *value = NULL;
+    struct record record;
+    uint64_t size = 0;
+    uint64_t stamp_ms = UINT64_MAX;
+    const uint64_t index = revision_index(keydir_info(begin(900, false, &value)).revision);
+    EXPECT_EQ(record_decode(buf_slice(&model.entries[index]->record), &record, &size), OK);
+    EXPECT_EQ(store_poll_stamp(model.store, index, &stamp_ms), ERR_AGAIN);
+    sim_disk_settle(&model.disk);
+    EXPECT_EQ(store_poll_stamp(model.store, index, &stamp_ms), OK);
+    EXPECT_EQ(stamp_ms, record.stamp_ms);
     end(value);
 }

@@ -16,7 +16,7 @@ void backups_init(struct backups *backups, uint64_t seed)
 static void backup_free(struct store *store, struct running_backup *backup)
 {
     if (backup->state == BACKUPS_FREE) return;
-    store_piece_close(store, &backup->piece);
+    store_piece_close(&backup->piece);
     store_unpin(store, backup->pin);
     manifest_close(&backup->manifest);
     buf_close(&backup->bytes);
@@ -122,7 +122,7 @@ enum err backups_read(struct backups *backups, struct store *store, uint64_t id,
     if (manifest_find(&backup->manifest, file_id) == NULL) return ERR_NOT_FOUND;
     backup->used_ms = now_ms;
     if (backup->piece.number == 0) return read_begin(store, backup, file_id, offset, size);
-    if (!backup->piece.is_done) return ERR_AGAIN;
+    if (!store_piece_is_done(&backup->piece)) return ERR_AGAIN;
     if (backup->read_ms == 0) backup->read_ms = now_ms;
     const bool is_ours = backup->file_id == file_id && backup->offset == offset &&
                          backup->size == size;
@@ -251,7 +251,7 @@ void backups_tick(struct backups *backups, struct store *store, uint64_t now_ms)
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
         struct running_backup *backup = &backups->list[i];
         /* A wait for the disk here would be one of the whole node. */
-        if (backup->piece.number != 0 && !backup->piece.is_done) continue;
+        if (backup->piece.number != 0 && !store_piece_is_done(&backup->piece)) continue;
         if (backup->state != BACKUPS_FREE && now_ms - backup->used_ms >= BACKUPS_IDLE_MS) {
             backup_free(store, backup);
         }

@@ -341,7 +341,7 @@ enum err identity_load_peers(struct disk *disk, struct peers *peers, char *messa
     return err;
 }
 
-enum err identity_save_peers(struct disk *disk, const struct peers *peers)
+void identity_save_peers(struct file_saver *saver, struct disk *disk, const struct peers *peers)
 {
     struct buf bytes = {0};
     sealed_begin(&bytes, PEERS_MAGIC, PEERS_VERSION);
@@ -359,7 +359,6 @@ enum err identity_save_peers(struct disk *disk, const struct peers *peers)
         buf_u64(&bytes, peers->list[i].identity.start_id);
     }
     sealed_end(&bytes);
-    const enum err err = disk->replace(disk->context, IDENTITY_PEERS_FILE, buf_slice(&bytes));
+    file_saver_save(saver, disk, IDENTITY_PEERS_FILE, buf_slice(&bytes));
     buf_close(&bytes);
-    return err;
 }

@@ -33,6 +33,7 @@
 #include "node/config/config.h"
 #include "raft/peer.h"
 #include "storage/disk.h"
+#include "storage/file_saver.h"
 
 #define IDENTITY_FILE "identity"
 #define IDENTITY_PEERS_FILE "peers"
@@ -103,6 +104,6 @@ enum err identity_begin(struct disk *disk, struct identity *identity);
 /* What is known of the others: fills directory_id, incarnation and start_id of @peers. A missing file is fine. */
 enum err identity_load_peers(struct disk *disk, struct peers *peers, char *message);
 /* Writes it; durable when it returns. Errors of the disk. */
-enum err identity_save_peers(struct disk *disk, const struct peers *peers);
+void identity_save_peers(struct file_saver *saver, struct disk *disk, const struct peers *peers);
 
 #endif

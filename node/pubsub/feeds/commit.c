@@ -7,7 +7,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/slot_owners.h"
 #include "storage/intent_parse.h"
-#include "storage/store_past.h"
+#include "storage/store_poll.h"
 
 /* Reads the next run, and the deletion of an intent record that precedes it. False at the end of the entry. */
 static bool next_run(struct commit_cursor *cursor, struct slice payload)
@@ -79,22 +79,12 @@ struct commit commit_find(const struct store *store, struct commit_cursor *curso
                            .is_late = cursor->is_resolution && cursor->decided_ms == 0};
 }
 
-uint64_t commit_entry_time(struct store *store, uint64_t index)
+bool commit_entry_time(struct store *store, uint64_t index, uint64_t *time_ms)
 {
-    struct store_records records = {0};
-    struct buf bytes = {0};
-    struct record record;
-    struct place place;
-    uint32_t count = 0;
-    uint64_t size = 0;
-    const bool is_read = store_records_near(store, index)
-                             ? store_records_read(store, &records, index, index, &record, &place) ==
-                                   OK
-                             : store_read(store, index, index, 0, &bytes, &count) == OK &&
-                                   record_decode_trusted(buf_slice(&bytes), &record, &size) == OK;
-    store_records_close(store, &records);
-    buf_close(&bytes);
-    return is_read ? time_of(store, &record) : 0;
+    struct record record = {.index = index};
+    const enum err err = store_poll_stamp(store, index, &record.stamp_ms);
+    *time_ms = err == OK ? time_of(store, &record) : 0;
+    return err != ERR_AGAIN;
 }
 
 const char *commit_position(const struct shard *shard, uint64_t revision,

@@ -41,8 +41,8 @@ struct commit commit_find(const struct store *store, struct commit_cursor *curso
 /* Returns the ordinal of an effect of the run whose commit.revision is @position, in an entry of @count effects.
  * UINT16_MAX stands for any run of a two-phase commit. */
 uint32_t commit_ordinal(uint64_t position, uint32_t count);
-/* Returns the Unix time of the applied entry @index, or 0 if it cannot be read. */
-uint64_t commit_entry_time(struct store *store, uint64_t index);
+/* Gives the Unix time of the applied entry @index, or 0 if it cannot be read. False: retry, it is being read. */
+bool commit_entry_time(struct store *store, uint64_t index, uint64_t *time_ms);
 
 /* Formats @revision as --rev of a restore takes it. Returns @text. */
 const char *commit_position(const struct shard *shard, uint64_t revision,

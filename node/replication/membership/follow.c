@@ -18,6 +18,7 @@
 #include "node/session/sessions.h"
 #include "raft/guard.h"
 #include "storage/base/check.h"
+#include "storage/disk_blocking.h"
 #include "storage/store_disk.h"
 
 #define RETRY_MS 100u /* retry interval on a full disk */
@@ -188,6 +189,7 @@ static enum err save_identity(struct core *core)
 /* A full disk must not stop the save: the log reserves space for it. */
 static void save(struct core *core)
 {
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
     const uint64_t cluster_id = core->identity->cluster_id;
     enum err err = save_identity(core);
     if (err == OK) err = roster_save(core->disk, cluster_id, core->roster);

@@ -6,6 +6,7 @@
 #include "node/engine/shard.h"
 #include "node/replication/membership/follow.h"
 #include "node/runtime/logger.h"
+#include "storage/disk_blocking.h"
 
 #define REREAD_MS 60000u /* minimum interval between reopens for an unreadable log */
 
@@ -48,6 +49,7 @@ enum err integrity_open(struct shard *shard, const struct replica_member *member
 
 void integrity_close(struct shard *shard)
 {
+    file_sweep_close(&shard->integrity->loss.sweep);
     shard_close(shard);
     repair_values_close(&shard->integrity->values);
     repair_records_close(&shard->integrity->records);
@@ -56,6 +58,7 @@ void integrity_close(struct shard *shard)
 /* Restarts from the state on disk, after a snapshot was installed or its source was lost. */
 static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
 {
+    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_STARTUP);
     if (replica_stats(shard->replica).snapshots_abandoned > 0) {
         logger_write(shard->core, CONFIG_WARN, "snapshot_aborted",
                      "the transfer of a snapshot to this node was aborted, and will be retried: if "

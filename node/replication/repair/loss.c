@@ -13,6 +13,7 @@
 #include "raft/replica.h"
 #include "storage/ballot.h"
 #include "storage/base/check.h"
+#include "storage/disk_blocking.h"
 
 #define FOLDER "shard-0000"
 #define PRESENT_RETRY_MS 5000u
@@ -89,6 +90,7 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
                                       .since_ms = shard->core->wall_ms,
                                       .fault = *fault};
     loss->is_lifted = false;
+    file_sweep_close(&loss->sweep);
     /* A loss in the middle of a quarantine: one folder, or nobody would remove that of the earlier one. */
     const bool is_shared = earlier > 0 && !shard->config->keep_damaged;
     enum err err = OK;
@@ -112,6 +114,7 @@ COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint
 
 COLD void loss_start_over(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
 {
+    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_RESYNC);
     if (peers_other_voters(shard->peers) == 0) {
         fatal(EXIT_BAD_DATA, "%s: %s; there is no other member to resync from", fault->file,
               fault->what);
@@ -171,11 +174,10 @@ static COLD void lift(struct shard *shard)
 static COLD void tidy(struct shard *shard, uint64_t now_ms)
 {
     struct quarantine *quarantine = &shard->integrity->loss.quarantine;
-    const uint32_t at_once = 1;
     if (now_ms < shard->integrity->loss.tidy_ms) return;
     shard->integrity->loss.tidy_ms = now_ms + TIDY_MS;
     if (!shard->config->keep_damaged &&
-        !quarantine_discard(quarantine, shard->disk, FOLDER, at_once)) {
+        !quarantine_discard(quarantine, shard->disk, FOLDER, &shard->integrity->loss.sweep)) {
         return;
     }
     const enum err err = quarantine_lift(quarantine, shard->disk, FOLDER);

@@ -28,6 +28,7 @@ struct loss {
     uint64_t lost_ms;     /* since when the state could be given up; 0: it cannot, or need not */
     uint64_t lost_ask_ms; /* when the others are asked again whether they are sound */
     uint64_t tidy_ms;     /* when the next of it goes */
+    struct file_sweep sweep;
     struct loss_present {
         uint64_t term; /* in which a PRESENT was proposed for this peer, */
         uint64_t incarnation;

@@ -9,6 +9,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
 #include "storage/base/check.h"
+#include "storage/disk_blocking.h"
 
 #define RETRY_MS 1000u    /* before the same node is asked for the same again */
 #define ROUND_MS 5000u    /* before everybody is asked for everything again */
@@ -64,6 +65,7 @@ void repair_records_close(struct repair_records *repair)
 {
     log_repair_close(repair->log);
     repair->log = NULL;
+    for (uint32_t i = 0; i < PEERS_MAX; i++) store_stream_close(&repair->requests[i].stream);
 }
 
 /* ---- giving ------------------------------------------------------------------------------------------ */
@@ -76,8 +78,9 @@ static enum repair_peer_state state_of(const struct shard *shard)
     return REPAIR_PEER_LED;
 }
 
-/* Appends what is here between @first and @last; returns where to go on. */
-static uint64_t collect(struct shard *shard, uint64_t first, uint64_t last, struct buf *out)
+/* Appends what is here between @first and @last; returns where to go on, or 0 while it is being read. */
+static uint64_t collect(struct shard *shard, struct store_stream *stream, uint64_t first,
+                        uint64_t last, struct buf *out)
 {
     uint32_t count = 0;
     if (repair_records_active(shard)) {
@@ -87,27 +90,29 @@ static uint64_t collect(struct shard *shard, uint64_t first, uint64_t last, stru
     const uint64_t oldest = store_first_index(shard->store);
     if (first < oldest) return oldest <= last ? oldest : last + 1;
     if (first > store_last_index(shard->store)) return last + 1;
-    const uint64_t start = out->size;
-    if (store_read(shard->store, first, last, GIVE_SIZE, out, &count) != OK && count == 0) {
-        out->size = start;
-        return first + 1; /* Damaged here, too. */
-    }
-    return count > 0 ? first + count : first + 1;
+    const enum err err = store_stream_read(shard->store, stream, first, last, GIVE_SIZE, out,
+                                           &count);
+    if (count > 0) return first + count;
+    return err == ERR_AGAIN ? 0 : first + 1; /* The record is corrupt here, too. */
 }
 
-static enum err give(struct shard *shard, const struct wire_frame *frame)
+static void answer(struct shard *shard, struct peer *peer, struct repair_request *request)
 {
-    struct reader reader = reader_of(frame->body);
-    const uint64_t first = reader_u64(&reader);
-    const uint64_t last = reader_u64(&reader);
-    if (reader.bad || reader.at != reader.end) return ERR_CORRUPT;
-    if (first == 0 || last < first || last >= INDEX_END) return ERR_CORRUPT;
-    struct peer *peer = peers_find(shard->peers, frame->from);
-    if (peer == NULL || peer_queued(peer) > GIVE_QUEUE_MAX) return OK; /* It asks again. */
-    if (peer_is_sending_big(peer, WIRE_RECORDS_GIVE)) return OK;       /* Likewise. */
+    const uint64_t first = request->first;
+    const uint64_t last = request->last;
+    if (peer_queued(peer) > GIVE_QUEUE_MAX || peer_is_sending_big(peer, WIRE_RECORDS_GIVE)) {
+        request->first = request->last = 0; /* The peer repeats it. */
+        return;
+    }
     struct buf body = {0};
     (void)buf_extend(&body, GIVE_HEAD_SIZE);
-    const uint64_t next = collect(shard, first, last, &body);
+    const uint64_t next = collect(shard, &request->stream, first, last, &body);
+    if (next == 0) {
+        buf_close(&body);
+        return;
+    }
+
+    request->first = request->last = 0;
     memset(body.data, 0, GIVE_HEAD_SIZE);
     put_u64(body.data, first);
     put_u64(body.data + 8, last);
@@ -116,13 +121,44 @@ static enum err give(struct shard *shard, const struct wire_frame *frame)
     if (body.size > GIVE_HEAD_SIZE) shard->integrity->records.given_total++;
     (void)peer_send(shard->peers, peer, WIRE_RECORDS_GIVE, buf_slice(&body));
     buf_close(&body);
+}
+
+static enum err give(struct shard *shard, const struct wire_frame *frame, uint64_t now_ms)
+{
+    struct reader reader = reader_of(frame->body);
+    const uint64_t first = reader_u64(&reader);
+    const uint64_t last = reader_u64(&reader);
+    if (reader.bad || reader.at != reader.end) return ERR_CORRUPT;
+    if (first == 0 || last < first || last >= INDEX_END) return ERR_CORRUPT;
+    struct peer *peer = peers_find(shard->peers, frame->from);
+    if (peer == NULL) return OK;
+
+    struct repair_request *request = &shard->integrity->records.requests[peer - shard->peers->list];
+    request->first = first;
+    request->last = last;
+    request->received_ms = now_ms;
+    answer(shard, peer, request);
     return OK;
+}
+
+void repair_records_tick(struct shard *shard, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < PEERS_MAX; i++) {
+        struct repair_request *request = &shard->integrity->records.requests[i];
+        if (request->first != 0 && i < shard->peers->count) {
+            answer(shard, &shard->peers->list[i], request);
+        } else if (request->received_ms != 0 && now_ms >= request->received_ms + RETRY_MS) {
+            store_stream_close(&request->stream);
+            *request = (struct repair_request){0};
+        }
+    }
 }
 
 /* ---- taking ------------------------------------------------------------------------------------------ */
 
 static enum err take(struct shard *shard, const struct wire_frame *frame, uint64_t now_ms)
 {
+    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_STARTUP);
     struct repair_records *repair = &shard->integrity->records;
     struct reader reader = reader_of(frame->body);
     const uint64_t first = reader_u64(&reader);
@@ -160,7 +196,7 @@ void repair_records_note_piece(struct shard *shard, uint64_t from, uint64_t now_
 enum err repair_records_receive(struct shard *shard, const struct wire_frame *frame,
                                 uint64_t now_ms)
 {
-    if (frame->type == WIRE_RECORDS_WANT) return give(shard, frame);
+    if (frame->type == WIRE_RECORDS_WANT) return give(shard, frame, now_ms);
     return take(shard, frame, now_ms);
 }
 

@@ -23,6 +23,7 @@
 #include "storage/base/limits.h"
 #include "storage/damage.h"
 #include "storage/log_repair.h"
+#include "storage/store_stream.h"
 
 struct shard;
 
@@ -41,6 +42,13 @@ struct repair_peer {
     uint64_t state_ms;
 };
 
+/* The last request of a peer. */
+struct repair_request {
+    uint64_t first, last; /* Both 0 once it is answered. */
+    uint64_t received_ms;
+    struct store_stream stream;
+};
+
 struct repair_records {
     struct log_repair *log; /* NULL: nothing is being repaired */
     struct damage_fault fault;
@@ -53,6 +61,7 @@ struct repair_records {
     uint32_t unwritten; /* groups that are rebuilt and for which a full disk had no room */
     uint64_t write_ms;  /* then: not before */
     struct repair_peer peers[PEERS_MAX];
+    struct repair_request requests[PEERS_MAX];
     uint64_t repaired_total; /* groups, since the start of the process */
     uint64_t given_total;    /* answers with records, to others */
 };
@@ -69,6 +78,8 @@ void repair_records_close(struct repair_records *repair);
 /* A RECORDS_WANT, to any node, or a RECORDS_GIVE. ERR_CORRUPT: malformed. */
 enum err repair_records_receive(struct shard *shard, const struct wire_frame *frame,
                                 uint64_t now_ms);
+/* Call periodically. Answers the requests whose records had to be read from disk. */
+void repair_records_tick(struct shard *shard, uint64_t now_ms);
 /* A fragment of a large answer of node @from arrived: it is at work, however long that takes. */
 void repair_records_note_piece(struct shard *shard, uint64_t from, uint64_t now_ms);
 /* Once a turn while it is active. OK: it is over; the start begins anew. ERR_AGAIN: not yet. */

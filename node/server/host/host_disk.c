@@ -546,6 +546,16 @@ static enum err remove_op(struct host_disk *disk, const struct disk_op *op)
     return err;
 }
 
+static enum err trim_op(struct host_disk *disk, const struct disk_op *op)
+{
+    if (op->file >= 0) return trim_file(disk, op->file, op->size);
+    disk_file file = -1;
+    if (disk_open(disk, op->name, true, &file) != OK) return ERR_NOT_FOUND;
+    const enum err err = trim_file(disk, file, op->size);
+    disk_close(disk, file);
+    return err;
+}
+
 static void claim_released_space(struct host_disk *disk, const struct disk_op *op)
 {
     const char *slash = op->name != NULL ? strrchr(op->name, '/') : NULL;
@@ -577,7 +587,8 @@ static enum err run_op(struct host_disk *disk, struct disk_op *op)
     case DISK_REPLACE: return disk_replace(disk, op->name, op->data);
     case DISK_READ: return read_op(disk, op);
     case DISK_REMOVE: return remove_op(disk, op);
-    case DISK_TRIM: return trim_file(disk, op->file, op->size);
+    case DISK_TRIM: return trim_op(disk, op);
+    case DISK_LIST: return disk_list(disk, op->name, op->into);
     }
     UNREACHABLE();
 }

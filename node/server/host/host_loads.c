@@ -79,6 +79,6 @@ void host_shrinkage_update(struct host_shrinkage *shrinkage, struct disk *disk, 
     if ((size > saved ? size - saved : saved - size) < step_size) return;
     shrinkage->saved_size = size;
     put_u64(bytes, size);
-    (void)disk->replace(disk->context, SHRINKAGE_FILE,
-                        slice_of(bytes, sizeof bytes)); /* Only a hint. */
+    /* The file is only a hint, so errors are ignored. */
+    file_saver_save(&shrinkage->saver, disk, SHRINKAGE_FILE, slice_of(bytes, sizeof bytes));
 }

@@ -11,6 +11,7 @@
 
 #include "node/metadata/map/shard_map.h"
 #include "storage/disk.h"
+#include "storage/file_saver.h"
 
 struct host_loads {
     uv_mutex_t mutex; /* Guards the fields below. */
@@ -25,6 +26,7 @@ struct host_loads {
 struct host_shrinkage {
     uint64_t saved_size; /* As in the file. */
     uint64_t peak_size;  /* Of the index; 0: not loaded yet. */
+    struct file_saver saver;
 };
 
 void host_loads_init(struct host_loads *loads, uint32_t parallel_count);

@@ -112,6 +112,7 @@ static bool start(struct host_shard *shard)
 void host_shard_close(struct host_shard *shard)
 {
     struct host_core *host = &shard->host;
+    file_saver_wait(&shard->shrinkage.saver);
     host_core_stop(host);
     if (host->disk.is_running) host_disk_close(&host->disk);
     shard->is_serving = false;

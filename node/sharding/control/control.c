@@ -40,6 +40,7 @@ void control_close(struct core *core)
         control_leader_close(root);
         for (uint32_t id = 0; id < SHARDS_MAX; id++) rpc_close(&root->replicas[id].join);
         for (uint32_t id = 0; id < SHARDS_MAX; id++) buf_close(&root->replicas[id].setup);
+        file_saver_wait(&root->saver);
         buf_close(&root->encoded);
     }
     mem_free(root);

@@ -16,6 +16,7 @@
 #include "node/sharding/control/control.h"
 #include "node/sharding/control/gossip.h"
 #include "node/sharding/control/placement_judge.h"
+#include "storage/file_saver.h"
 
 #define CONTROL_POLL_MS 50u /* While a change is in progress. */
 #define CONTROL_RPC_TIMEOUT_MS 5000u
@@ -112,7 +113,8 @@ struct control_root {
     bool is_confirmed;       /* The map was at least as new as that of a leader of shard 0. */
     bool is_trusted;         /* The map is confirmed, or the wait for that has expired. */
     uint64_t trust_ms;       /* When an unconfirmed map is trusted; 0: not set yet. */
-    uint64_t save_ms;        /* The next attempt to write the file; UINT64_MAX: it is up to date. */
+    struct file_saver saver;
+    uint64_t save_ms; /* The next attempt to write the file; UINT64_MAX: it is up to date. */
     struct control_replica replicas[SHARDS_MAX];
     uint64_t unsettled; /* A bit for each local replica that may differ from the map. */
     uint64_t replicas_ms;

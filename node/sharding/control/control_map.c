@@ -5,6 +5,7 @@
 #include "node/runtime/logger.h"
 #include "node/sharding/control/control_inner.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 
 #define HEADER_KEY slice_of(SHARD_STORE_KEY, SHARD_STORE_KEY_SIZE)
 #define HEADER_SIZE 16u
@@ -70,16 +71,24 @@ enum err control_start(struct core *core, char *message)
     return OK;
 }
 
+static enum err save_first(struct core *core)
+{
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
+    core->identity->is_sharded = true;
+    const enum err err = peering_save(core);
+    core->identity->is_sharded = err == OK;
+    return err == OK ? shard_store_write_file(core->disk, core->sharding->map) : err;
+}
+
+/* After a crash the file may be older than the map in use, as on a node that lags. */
 static void save(struct core *core, struct control_root *root)
 {
-    struct identity *identity = core->identity;
-    enum err err = OK;
-    if (!identity->is_sharded) {
-        identity->is_sharded = true;
-        err = peering_save(core);
-        identity->is_sharded = err == OK;
+    enum err err = file_saver_take_error(&root->saver);
+    if (!core->identity->is_sharded) {
+        err = save_first(core);
+    } else if (err == OK) {
+        file_saver_save(&root->saver, core->disk, SHARD_STORE_FILE, buf_slice(&root->encoded));
     }
-    if (err == OK) err = shard_store_write_file(core->disk, core->sharding->map);
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " SHARD_STORE_FILE ": %s", err_name(err));
     root->save_ms = err == OK ? UINT64_MAX : core->now_ms + SAVE_RETRY_MS;
@@ -122,7 +131,7 @@ uint64_t control_map_turn(struct core *core)
         root->logged_version = logged_version(core);
         if (root->logged_version > root->nodes[0].report.map_version) load(core, root);
     }
-    if (core->now_ms >= root->save_ms) save(core, root);
+    if (core->now_ms >= root->save_ms || root->saver.error != OK) save(core, root);
     return root->save_ms;
 }
 

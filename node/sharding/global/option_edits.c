@@ -7,6 +7,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
 #include "storage/base/mem.h"
+#include "storage/disk_blocking.h"
 
 #define MAGIC 0x736e6f6974704f6bull /* "kOptions" */
 #define VERSION 1u
@@ -61,6 +62,7 @@ enum err option_edits_decode(struct slice bytes, struct cluster_configured *conf
 /* A full disk must not keep a node from starting. */
 static void save(struct core *core)
 {
+    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
     struct cluster_edits *edits = &core->options->edits;
     struct buf bytes = {0};
     if (!edits->is_unsaved || core->now_ms < edits->save_ms) return;

@@ -56,7 +56,9 @@ void migration_chunk_add_entry(struct migration_chunk *chunk, struct shard *shar
     } else if (err == ERR_AGAIN) {
         struct migration_read *read = &chunk->reads[chunk->read_count++];
         read->effect = effect;
-        store_read_begin(shard->store, entry, (struct disk_flow){.id = shard}, &read->read);
+        store_read_begin(shard->store, entry,
+                         (struct disk_flow){.id = chunk, .is_background = chunk->is_background},
+                         &read->read);
         chunk->count++;
         chunk->size += keydir_size_on_disk(&info);
     } else {
@@ -64,16 +66,20 @@ void migration_chunk_add_entry(struct migration_chunk *chunk, struct shard *shar
     }
 }
 
-void migration_chunk_add_counters(struct migration_chunk *chunk, struct shard *shard)
+bool migration_chunk_add_counters(struct migration_chunk *chunk, struct shard *shard)
 {
     uint64_t floor = 0;
+    const enum err err = once_timed_export_floor(shard, &floor);
+    if (err == ERR_AGAIN) return false;
+
     const struct keydir_entry *token = keydir_find(store_keys(shard->store), pins_token_key());
     if (token != NULL) migration_chunk_add_entry(chunk, shard, RESERVED_SPACE, token);
-    chunk->has_failed |= !once_timed_export_floor(shard, &floor);
-    if (floor == 0) return;
+    chunk->has_failed |= err != OK;
+    if (floor == 0) return true;
     migration_chunk_add(chunk, (struct effect){.kind = EFFECT_PUT,
                                                .key = once_timed_floor_key(),
                                                .value = slice_of(&floor, sizeof floor)});
+    return true;
 }
 
 static bool is_reading(const struct migration_chunk *chunk)

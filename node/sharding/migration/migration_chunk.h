@@ -13,6 +13,7 @@
 
 /* Zero-initialized. Must not move while values are being read. */
 struct migration_chunk {
+    bool is_background; /* During the bulk copy. The catch-up must keep pace with the clients. */
     struct migration_shift shift;
     struct buf bytes;   /* Encoded effects. */
     struct buf history; /* Records of touches_history.h for its keys. */
@@ -40,8 +41,8 @@ void migration_chunk_add(struct migration_chunk *chunk, struct effect effect);
 /* Adds a put of @entry. The chunk must not be full. */
 void migration_chunk_add_entry(struct migration_chunk *chunk, struct shard *shard, uint16_t space,
                                const struct keydir_entry *entry);
-/* Adds the fencing token counter and the KV.ONCE floor. */
-void migration_chunk_add_counters(struct migration_chunk *chunk, struct shard *shard);
+/* Adds the fencing token counter and the KV.ONCE floor. False: the floor is being read, and nothing was added. */
+bool migration_chunk_add_counters(struct migration_chunk *chunk, struct shard *shard);
 
 /* Sets the kind, number and payload of the next request. False while values are being read, or if has_failed is set. */
 bool migration_chunk_peek(struct migration_chunk *chunk, struct shard *shard,

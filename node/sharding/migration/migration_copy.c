@@ -237,8 +237,10 @@ static bool copy_entry(void *context, uint16_t space, const struct keydir_entry 
         const struct keydir_info info = keydir_info(entry);
         copy->migration->scanned_size += info.key.size + info.value_size;
     }
+    chunk->is_background = true;
     if (revision_index(entry->revision) <= copy->start_index)
         migration_chunk_add_entry(chunk, copy->migration->shard, space, entry);
+    chunk->is_background = false;
     return !migration_chunk_is_full(chunk);
 }
 
@@ -406,10 +408,9 @@ static void hand_over(struct migration_copy *copy)
         copy->phase = PHASE_DRAIN;
     }
     if (copy->phase <= PHASE_DRAIN) transfer(copy);
-    if (copy->phase == PHASE_DRAIN && is_caught_up(copy)) {
-        migration_chunk_add_counters(&migration->chunk, shard);
+    if (copy->phase == PHASE_DRAIN && is_caught_up(copy) &&
+        migration_chunk_add_counters(&migration->chunk, shard))
         copy->phase = PHASE_COUNTERS;
-    }
     if (copy->phase == PHASE_COUNTERS && send_chunk(copy)) copy->phase = PHASE_FINAL;
     if (copy->phase == PHASE_FINAL && may_release(copy)) {
         migration_source_release(migration, &copy->record);

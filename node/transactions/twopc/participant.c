@@ -21,6 +21,7 @@
 #include "node/transactions/twopc/participant_inner.h"
 #include "node/transactions/twopc/protocol/operation.h"
 #include "storage/base/mem.h"
+#include "storage/store_poll.h"
 #include "storage/store_value.h"
 #include "node/engine/jobs/job_snapshot.h"
 
@@ -458,7 +459,7 @@ void participant_run_all(struct twopc *twopc)
 
 /* ---- resolution ------------------------------------------------------------------------------ */
 
-/* False while the record is corrupt. It is then repaired from another replica. */
+/* False while the record is being read, or is corrupt. It is then repaired from another replica. */
 static bool load_intent(struct participant *participant, struct intent *intent)
 {
     struct shard *shard = participant->twopc->shard;
@@ -469,7 +470,7 @@ static bool load_intent(struct participant *participant, struct intent *intent)
         const struct keydir_entry *entry = view_entry(
             shard, space_of_elements(database),
             intent_key(&shard->intents.key, ELEMENT_INTENT, &participant->entry.id));
-        if (entry != NULL && store_value(shard->store, entry, &value) == OK)
+        if (entry != NULL && store_poll_value(shard->store, entry, &value) == OK)
             buf_append(record, value.data, value.size);
     }
     return record->size > 0 && intent_decode(buf_slice(record), intent);

@@ -65,6 +65,16 @@ void decisions_add(struct twopc *twopc, const struct intent_id *id, uint64_t par
     decision->batch = twopc->shard->batches.open->number;
 }
 
+/* Sets the time of the applied @decision. Returns false while its entry is being read. */
+static bool load_time(struct twopc *twopc, struct decision *decision)
+{
+    struct store *store = twopc->shard->store;
+    if (decision->time_ms != 0) return true;
+    const struct keydir_entry *entry = keydir_find(store_keys(store), key_of(twopc, decision));
+    return entry == NULL || commit_entry_time(store, revision_index(keydir_info(entry).revision),
+                                              &decision->time_ms);
+}
+
 /* Participants log the time of the applied @decision, so that all keys of the transaction show the same one. */
 static void send_commit(struct twopc *twopc, struct decision *decision, struct bus_address to)
 {
@@ -72,12 +82,7 @@ static void send_commit(struct twopc *twopc, struct decision *decision, struct b
     CHECK(decision->is_checked);
     CHECK(decision->batch == 0);
 
-    struct store *store = twopc->shard->store;
-    const struct keydir_entry *entry = decision->time_ms == 0
-                                           ? keydir_find(store_keys(store), key_of(twopc, decision))
-                                           : NULL;
-    if (entry != NULL)
-        decision->time_ms = commit_entry_time(store, revision_index(keydir_info(entry).revision));
+    if (!load_time(twopc, decision)) return; /* The participant asks again. */
     twopc_link_send(twopc->core, &(struct twopc_message){.peer = to,
                                                          .type = TWOPC_COMMIT,
                                                          .id = decision->entry.id,
@@ -143,7 +148,9 @@ static bool advance(struct twopc *twopc, struct decision *decision)
         view_change(shard, (struct effect){.kind = EFFECT_DELETE, .key = key_of(twopc, decision)});
         return false;
     }
-    if (is_due) {
+    if (is_due && !load_time(twopc, decision)) {
+        (void)twopc_is_due(twopc, now_ms + 1); /* Only schedules the retry. */
+    } else if (is_due) {
         announce(twopc, decision, TWOPC_COMMIT);
         decision->is_delayed = false;
         decision->due_ms = now_ms + TWOPC_RETRY_MS;

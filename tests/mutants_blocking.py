@@ -1,0 +1,25 @@
+"""Mutants of the asynchronous disk access of event loops. tests/mutants.py describes the fields."""
+
+MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
+    (
+        "blocking: a replica waits for the entries that it applies",
+        "storage/store_apply.c",
+        "        if (err == ERR_AGAIN) return OK;\n",
+        "        if (err == ERR_AGAIN) store_stream_wait(store, &store->unapplied);\n        if (err == ERR_AGAIN) return OK;\n",
+        ["scenarios slow_reads"],
+    ),
+    (
+        "blocking: a peer is welcomed before its start is recorded",
+        "node/server/core_peer.c",
+        "link->awaits_save = err == ERR_AGAIN;",
+        "",
+        ["scenarios slow_metadata"],
+    ),
+    (
+        "blocking: a follower gets no heartbeats while its entries are read",
+        "raft/replica_backlog.c",
+        "    replica_send_heartbeat(replica, peer, &heartbeat);",
+        "    (void)heartbeat;",
+        ["test_big backlog"],
+    ),
+]
