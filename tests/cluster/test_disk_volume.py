@@ -54,6 +54,8 @@ class SlowVolume(unittest.TestCase):
                 self.assertLess(statistics.median(times), 0.08)
                 self.assertEqual([value] * (COUNT - 40), large.result())
             self.assertLess(loop_reads(node) - before, MIB)
+            with open(f"/proc/{node.process.pid}/status", encoding="ascii") as file:
+                self.assertRegex(file.read(), r"VmLck:\s+\d{4,} kB", "the code can be evicted")
             self.assertNotIn("disk_reads", node.log())
 
     def test_an_fsync_of_64_kb_takes_one_device_write(self):

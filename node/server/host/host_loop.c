@@ -482,6 +482,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     bool is_over = false;
     (void)umask(077);
     host_memory_start(config);
+    host_memory_lock_code(config);
     host_thread_adopt_main();
     host_crash_install();
     if (!host_watchdog_start(HOST_WATCHDOG_LIMIT_MS))

@@ -2,6 +2,8 @@
 
 #include <inttypes.h>
 #include <malloc.h>
+#include <link.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 
 #include <uv.h>
@@ -11,11 +13,13 @@
 #include "node/metadata/map/shard_map.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_process.h"
+#include "node/server/host/host_seccomp.h"
 #include "node/server/host/host_thread.h"
 #include "storage/base/mem.h"
 #include "storage/base/mem_cache.h"
 #include "storage/value_cache.h"
 
+#define LOCKING_SIZE_MIN (256u * MIB) /* A smaller node cannot spare the memory for unused code. */
 #define CHECK_MS 20u
 #define LIMIT_MS 1000u
 #define PERIOD_MS 10000u
@@ -63,6 +67,29 @@ void host_memory_start(struct config *config)
     (void)mallopt(M_MMAP_THRESHOLD, (int)threshold);
     (void)mallopt(M_TRIM_THRESHOLD, (int)(2 * threshold));
 #endif
+}
+
+/* The first object is the program. The libraries are too large for the usual RLIMIT_MEMLOCK of 8 MiB. */
+static int lock_segments(struct dl_phdr_info *object, size_t size, void *context)
+{
+    (void)size;
+    (void)context;
+    for (uint32_t i = 0; i < object->dlpi_phnum; i++) {
+        const ElfW(Phdr) *segment = &object->dlpi_phdr[i];
+        if (segment->p_type == PT_LOAD && (segment->p_flags & PF_W) == 0)
+            (void)mlock((const void *)(object->dlpi_addr + segment->p_vaddr), segment->p_filesz);
+    }
+    return 1;
+}
+
+static void lock_code(void)
+{
+    (void)dl_iterate_phdr(lock_segments, NULL);
+}
+
+void host_memory_lock_code(const struct config *config)
+{
+    if (config->memory_size >= LOCKING_SIZE_MIN && host_seccomp_survives(lock_code)) lock_code();
 }
 
 void host_memory_log(const struct config *config)

@@ -30,6 +30,9 @@ struct host_memory {
 uint64_t host_memory_limit(const char *root, uint64_t option);
 /* Call before the store is opened. */
 void host_memory_start(struct config *config);
+/* Keeps the program's code resident, if that is permitted. Cold reads would evict its rarely used pages, and an event
+ * loop would wait for them. */
+void host_memory_lock_code(const struct config *config);
 void host_memory_log(const struct config *config);
 /* Returns free memory to the kernel. */
 void host_memory_trim(void);
