@@ -200,9 +200,11 @@ static void examine_head(struct prefetch_scan *scan, const struct command *comma
     if (!reads_serially(command)) window->head_cursor = COMPLETE;
     window->head_cursor = examine(scan, command, call, window->head_cursor);
 
-    /* Otherwise the command would restart for each value that arrives. */
-    if (scan->shard->fetches.count > read_count)
-        fetch_await(scan->session->head.fetch, window->values);
+    /* Otherwise the command would restart for each value that arrives. A write waits too, so that it shares its
+     * commit with the writes behind it. */
+    window->head_awaits = scan->shard->fetches.count > read_count ||
+                          (command != NULL && (command->flags & CMD_WRITE) != 0);
+    if (window->head_awaits) fetch_await(scan->session->head.fetch, window->values);
 }
 
 /* ---- a scan ----------------------------------------------------------------------------------- */
@@ -252,8 +254,9 @@ bool prefetch_begin(struct prefetch_scan *scan, struct shard *shard, struct sess
     if (fetch_take_miss(session->head.fetch)) {
         /* The declared keys of a script matter beyond the calls that a participant has received. */
         note_miss(shard, session, session->kind == SESSION_PARTICIPANT && window->call.size > 0);
-    } else if (!has_grown || fetch_is_full(window->values)) {
-        return false;
+    } else if (!has_grown || fetch_is_full(window->values) ||
+               (window->head_awaits && window->head == session->command_count)) {
+        return false; /* In the last case, a stream of new commands would keep delaying the head. */
     }
 
     *scan = (struct prefetch_scan){.shard = shard,

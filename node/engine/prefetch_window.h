@@ -15,6 +15,7 @@ struct prefetch_window {
     /* The command that missed last, and how many of its keys and names have been examined. */
     uint64_t head, head_cursor;
     bool head_is_job;
+    bool head_awaits; /* It waits for all values of the window. */
     /* How often the commands before repeat_end have been examined again. */
     uint32_t repeat_count;
     uint64_t repeat_end;

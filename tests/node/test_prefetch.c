@@ -263,6 +263,21 @@ TEST(prefetch, a_long_pipeline_reads_each_value_once)
     fixture_close(&node);
 }
 
+TEST(prefetch, cold_writes_share_one_commit_although_their_values_arrive_one_by_one)
+{
+    repeat(0, 20, "SET k% ~\n");
+    begin();
+    const uint64_t batch_count = node.core->shard->batch_count;
+    node.disk.latency_min = node.disk.latency_max = 2;
+    repeat(0, 20, "APPEND k% x\n");
+    (void)send_input();
+    fixture_run(&node, 100);
+    repeat(0, 20, ":101\r\n");
+    expect_replies();
+    EXPECT_EQ(node.core->shard->batch_count, batch_count + 1);
+    fixture_close(&node);
+}
+
 TEST(prefetch, commands_that_need_no_value_read_none)
 {
     repeat(0, 20, "SET k% ~\nSET j% ~\n");

@@ -171,10 +171,10 @@ TEST(pipelines, local_replies_keep_their_place_when_a_shard_returns_requests)
 {
     struct sim *sim = begin(1);
     transfer(sim, BYSTANDER, 1);
-    for (uint8_t shard = BYSTANDER; shard < PARTICIPANT; shard++) {
+    for (uint32_t shard = BYSTANDER; shard < PARTICIPANT; shard++) {
         struct sim_session *client = scenario_connect(sim, 0);
         EXPECT_TEXT(scenario_call(client, "SET p 0"), OK_REPLY);
-        scenario_misroute(sim, "p", shard);
+        scenario_misroute(sim, "p", (uint8_t)shard);
         send_all(client, "", "MULTI\nINCR p\nEXEC\nPUBLISH n x\n", "MULTI\nDEL p");
         expect(client, "+OK +QUEUED *1 :% :0 ", COUNT);
         sim_session_send(client, "EXEC");
