@@ -93,6 +93,14 @@ static inline bool add_key(struct eval *eval, uint32_t at, uint64_t begin, uint6
     return false;
 }
 
+/* Extrapolates from the first group. Growing a large reply would copy it in one step. */
+static void reserve_reply(struct eval *eval, uint64_t group_size, uint64_t limit)
+{
+    const uint64_t size = (group_size + group_size / 8) * (eval->count / MGET_GROUP_COUNT);
+    if (size > MIB && size <= limit && memory_is_available(eval->shard, 2 * size))
+        (void)buf_reserve_exact(eval->out, size);
+}
+
 /* A job requests the values of a group of keys together, and repeats only that group. */
 static NOINLINE void mget_in_groups(struct eval *eval, uint64_t begin, uint64_t limit)
 {
@@ -110,6 +118,7 @@ static NOINLINE void mget_in_groups(struct eval *eval, uint64_t begin, uint64_t 
         }
         if (!eval->waits) {
             task_release_values(eval);
+            if (first == 1) reserve_reply(eval, eval->out->size - size, limit);
             first = end;
             continue;
         }
