@@ -499,13 +499,27 @@ NOINLINE void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t 
     bucket_drop(dir, locate(dir, hash >> 32), slot);
 }
 
+static uint64_t larger_bucket_count(const struct hashdir *dir)
+{
+    return dir->old.bucket_count > dir->table.bucket_count ? dir->old.bucket_count
+                                                           : dir->table.bucket_count;
+}
+
 void hashdir_trim(struct hashdir *dir)
 {
     /* Moving the buckets of a smaller table would read its entries, and free little. */
-    const uint64_t bucket_count = dir->old.bucket_count > dir->table.bucket_count
-                                      ? dir->old.bucket_count
-                                      : dir->table.bucket_count;
+    const uint64_t bucket_count = larger_bucket_count(dir);
     if (bucket_count >= POSITIONS / TAGS && dir->count < bucket_count) shrink(dir);
+}
+
+bool hashdir_defrag(struct hashdir *dir)
+{
+    for (uint32_t moved = 0; moved < HASHDIR_SEGMENT_BUCKETS; moved += SHRINK_MOVES) {
+        const uint64_t bucket_count = larger_bucket_count(dir);
+        if (bucket_count <= HASHDIR_SEGMENT_BUCKETS || dir->count >= bucket_count) return false;
+        shrink(dir);
+    }
+    return true;
 }
 
 /* Entries lie anywhere in memory: a scan requests them some buckets ahead. */

@@ -94,6 +94,8 @@ void hashdir_join(struct hashdir *dir, struct hashdir *from, const struct slab_s
 void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot);
 /* Call after a removal, unless the table was reserved for entries that are still to come. */
 void hashdir_trim(struct hashdir *dir);
+/* One step of shrinking a sparse table of any size, under the same condition. False: there is nothing to do. */
+bool hashdir_defrag(struct hashdir *dir);
 
 /* Links the further bucket @to, a copy of @from, in its place. */
 void hashdir_replace_further(struct hashdir *dir, uint32_t from, uint32_t to);

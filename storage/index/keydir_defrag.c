@@ -35,6 +35,7 @@ bool keydir_defrag(struct keydir *keydir, uint32_t *cursor)
     uint32_t refs[SLAB_DRAIN_REFS_MAX];
     uint32_t size = 0;
     if (keydir->slab.draining == NULL) {
+        if (keydir->bulk == NULL && hashdir_defrag(&keydir->dir)) return true;
         if (*cursor >= keydir->slab.base_count) return false;
         slab_drain(&keydir->slab, (*cursor)++);
         return true;

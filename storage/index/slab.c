@@ -11,6 +11,7 @@
 #define LARGES_MAX (UINT32_MAX - SLAB_LARGE_FIRST)
 #define DRAIN_FREE_SHARE                                                                           \
     32u /* A region is worth draining if more than one part in so many is free. */
+#define SMALL_REGION_CHUNKS 8u
 #define FULL_REGIONS (SLAB_REGIONS_MAX / 8 * 7)
 
 /* The free chunks of a region are linked through themselves. */
@@ -149,7 +150,8 @@ static struct slab_region *region_create(struct slab *slab)
     list_init(&region->list);
     list_append(slab->regions.next, &region->list); /* Before the first: it has room. */
     slab->memory += size;
-    if (slab->region_chunks < SLAB_REGION_CHUNKS_MAX) slab->region_chunks *= 2;
+    if (slab->region_chunks < SLAB_REGION_CHUNKS_MAX && slab->draining == NULL)
+        slab->region_chunks *= 2;
     return region;
 }
 
@@ -382,14 +384,28 @@ void slab_drain(struct slab *slab, uint32_t number)
     CHECK(slab->draining == NULL);
     if (slab->bases[number] == NULL) return;
     struct slab_region *region = ((struct chunk *)(void *)slab->bases[number])->region;
-    if (region->fresh > 0 || region == slab->spare) return;
-    uint64_t free_size = 0;
-    for (uint32_t i = 0; i < region->count; i++) {
+
+    /* A slab that has shrunk goes back to smaller regions. */
+    const bool is_oversized = region->count > SMALL_REGION_CHUNKS &&
+                              region_size(region->count) > slab->used / 2;
+    if (!is_oversized && (region->fresh > 0 || region == slab->spare)) return;
+    while (slab->region_chunks > SMALL_REGION_CHUNKS &&
+           4ull * slab->region_chunks * SLAB_CHUNK_SIZE > slab->used)
+        slab->region_chunks /= 2;
+    if (region == slab->spare) {
+        slab->spare = NULL;
+        region_free(slab, region);
+        return;
+    }
+
+    const uint32_t touched_count = region->count - region->fresh;
+    uint64_t free_size = (uint64_t)region->fresh * SLAB_CHUNK_SIZE;
+    for (uint32_t i = 0; i < touched_count; i++) {
         const struct chunk *chunk = chunk_at(region, i);
         free_size += ((SLAB_CHUNK_SIZE - sizeof *chunk) / chunk->size - chunk->used) * chunk->size;
     }
     if (free_size <= region_size(region->count) / DRAIN_FREE_SHARE) return;
-    for (uint32_t i = 0; i < region->count; i++) {
+    for (uint32_t i = 0; i < touched_count; i++) {
         if (chunk_at(region, i)->used > 0) list_remove(&chunk_at(region, i)->list);
     }
     list_remove(&region->list);

@@ -98,8 +98,8 @@ static inline uint32_t slab_ref(const struct slab *slab, uint32_t rank)
     return rank < small ? rank : rank - small + SLAB_LARGE_FIRST;
 }
 
-/* Makes region @number, which is below base_count, the draining one if it is fragmented. It serves no more
- * allocations, and is freed once the caller has moved or freed all that it holds. */
+/* Makes region @number, which is below base_count, the draining one if it is fragmented or too large for what the slab
+ * still holds. It serves no more allocations, and is freed once the caller has moved or freed all that it holds. */
 void slab_drain(struct slab *slab, uint32_t number);
 /* Lists some allocations of the draining region, all of @size bytes, and returns their count. */
 #define SLAB_DRAIN_REFS_MAX (SLAB_CHUNK_SIZE / SLAB_UNIT)

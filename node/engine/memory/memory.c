@@ -14,6 +14,8 @@
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
 #define DEFRAG_SIZE_MIN (16u * MIB)
+#define DEFRAG_SHRUNK_SIZE (256u * KIB)
+#define DEFRAG_STEADY_MS 500u
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
 
@@ -247,6 +249,20 @@ struct fetch_limits memory_fetch_limits(const struct shard *shard)
     return limits;
 }
 
+/* True once when a small index has come to rest well below its peak, as it does after packing. While its size still
+ * changes, it may need the memory again. */
+static bool has_shrunk(struct memory *memory, uint64_t size, uint64_t now_ms)
+{
+    if (size != memory->steady_size) memory->steady_ms = now_ms;
+    memory->steady_size = size;
+    if (size > memory->peak_size) memory->peak_size = size;
+    if (size > DEFRAG_SIZE_MIN || now_ms - memory->steady_ms < DEFRAG_STEADY_MS ||
+        memory->peak_size < size + size / 4 + DEFRAG_SHRUNK_SIZE)
+        return false;
+    memory->peak_size = size;
+    return true;
+}
+
 enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
 {
     struct memory *memory = &shard->memory;
@@ -277,8 +293,11 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
                           index->allocated_size > index->used_size + memory->slack_size;
     /* For example, the keys of a few blocks remain in all the regions that a backlog once filled. */
     const bool is_sparse = index->allocated_size > 2 * index->used_size + DEFRAG_SIZE_MIN;
-    if (!memory->is_defragmenting && now_ms >= memory->defrag_ms && (is_tight || is_sparse) &&
-        applied != memory->defrag_index) {
+    /* Startup has replayed the peak. */
+    if (memory->peak_size == 0) memory->peak_size = index->allocated_size;
+    const bool is_due = now_ms >= memory->defrag_ms && (is_tight || is_sparse) &&
+                        applied != memory->defrag_index;
+    if (!memory->is_defragmenting && (has_shrunk(memory, index->used_size, now_ms) || is_due)) {
         memory->defrag_index = applied;
         memory->is_defragmenting = true;
         memory->defrag = (struct store_defrag){0};

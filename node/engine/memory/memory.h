@@ -63,8 +63,10 @@ struct memory {
     bool is_search_paused; /* One of them takes no keys, so writes would wait for it in vain. */
     bool is_defragmenting;
     struct store_defrag defrag;
-    uint64_t defrag_ms;    /* No pass starts before this time. */
-    uint64_t defrag_index; /* The applied index when the last pass began. */
+    uint64_t defrag_ms;              /* No pass starts before this time. */
+    uint64_t defrag_index;           /* The applied index when the last pass began. */
+    uint64_t peak_size;              /* Of the used index, since it last shrank. */
+    uint64_t steady_size, steady_ms; /* The used index has had that size since that time. */
     struct conversions conversions;
 };
 
