@@ -131,7 +131,7 @@ MUTANTS = [
     (
         "blocks: the writer ignores a delta",
         "node/engine/gc/block_writer.c",
-        ", .metadata = &metadata}",
+        ", .metadata = metadata}",
         "}",
         ["test_blocks"],
     ),
@@ -970,8 +970,8 @@ MUTANTS = [
     (
         "types, stream: a group is read without what is in flight",
         "node/types/collection_inner.h",
-        "return section > ELEMENT_ENTRY ?",
-        "return section > ELEMENT_OWNED ?",
+        "return section > ELEMENT_ENTRY &&",
+        "return section > ELEMENT_OWNED &&",
         ["test_stream"],
     ),
     (

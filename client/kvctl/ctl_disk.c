@@ -277,7 +277,8 @@ static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *
         ctl_progress_show(progress, most - garbage, most);
         const uint64_t moved = ctl_field_number(disk, "bytes_read") +
                                ctl_field_number(disk, "bytes_written") +
-                               ctl_field_number(disk, "jobs") + result->freed;
+                               ctl_field_number(disk, "jobs") + ctl_field_number(disk, "packing") +
+                               result->freed;
         if (moved != moved_before) moved_ms = ctl_now_ms();
         moved_before = moved;
         if (ctl_now_ms() - moved_ms > SILENT_MS) {

@@ -6,6 +6,7 @@
 
 #include "node/types/score.h"
 #include "storage/format/block.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/long_name.h"
 #include "storage/format/stream_notes.h"
 #include "storage/format/string_chunk.h"
@@ -121,6 +122,17 @@ static bool put_block_key(struct ctl_dump *dump, struct slice key)
     return true;
 }
 
+/* The sections of storage/format/keyed_block.h. */
+static bool put_keyed_block_key(struct ctl_dump *dump, struct slice key)
+{
+    static const char *const names[] = {"name-block", "name-mask",      "score-block",
+                                        "score-mask", "position-block", "position-mask"};
+    put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));
+    ctl_dump_text(dump, "section", names[key.data[ELEMENT_ID_SIZE] - ELEMENT_NAME_BLOCK]);
+    put_hex(dump, "last", keyed_block_name(key));
+    return true;
+}
+
 /* The sections of storage/prewrite.h. */
 static bool put_prewrite_key(struct ctl_dump *dump, struct slice key)
 {
@@ -201,6 +213,7 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
     const uint64_t name_offset = ELEMENT_PREFIX_SIZE + (section == ELEMENT_NAME ? 4 : 8);
     if (section == ELEMENT_CHUNK || section == ELEMENT_LOCK) return put_prewrite_key(dump, key);
     if (section == ELEMENT_BLOCK || section == ELEMENT_MASK) return put_block_key(dump, key);
+    if (keyed_block_is_section(section)) return put_keyed_block_key(dump, key);
     if (section == ELEMENT_INTENT || section == ELEMENT_WIDE_LOCK) return put_intent_key(dump, key);
     if (section > ELEMENT_DUE && section != ELEMENT_BOUND) return put_stream_key(dump, key);
     if (section == 0 || key.size < name_offset) return false;

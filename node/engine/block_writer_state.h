@@ -5,7 +5,7 @@
 #include "storage/format/effect.h"
 #include "storage/format/metadata.h"
 
-#define BLOCK_WRITER_IDS_MAX 16u /* Collections in one slice. */
+#define BLOCK_WRITER_IDS_MAX 32u /* Collections in one slice. */
 #define BLOCK_WRITER_BACKOFFS 64u
 
 struct eval;
@@ -13,11 +13,12 @@ struct shard;
 
 /* Zero-initialized. */
 struct block_writer {
-    bool is_active;      /* Commands must call block_writer_open(). */
-    bool has_work;       /* As of the last slice. */
-    bool is_pressed;     /* The age of entries does not matter. */
-    bool stalls_pushes;  /* Backpressure on long lists and streams. */
-    uint64_t stall_size; /* Pushes stall above this index size, while there is work. */
+    bool is_active;         /* Commands must call block_writer_open(). */
+    bool has_work;          /* As of the last slice. */
+    bool has_moved_backlog; /* The last slice has built blocks of a long list or stream. */
+    bool is_pressed;        /* The age of entries does not matter. */
+    bool stalls_pushes;     /* Backpressure on long lists and streams. */
+    uint64_t stall_size;    /* Pushes stall above this index size, while there is work. */
     uint64_t pressed_until_ms;
     uint64_t next_ms;
     /* The last slice. */
@@ -40,6 +41,7 @@ struct block_writer {
     uint64_t old_index, mark_index, mark_ms;
     struct fetch *fetch;
     struct buf key;
+    struct packer *packer; /* node/engine/gc/packer.h; NULL: not needed yet. */
 };
 
 #endif

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "node/engine/eval_blocks.h"
 #include "node/engine/eval_cache.h"
 #include "node/engine/eval_inner.h"
 #include "node/engine/jobs/task_run.h"
@@ -49,8 +50,9 @@ static NOINLINE uint64_t skip_hole(const struct eval_chunks *chunks, struct slic
     return next.size == key.size ? element_number(next.data + ELEMENT_PREFIX_SIZE) : UINT64_MAX;
 }
 
-uint64_t eval_chunks_seek(const struct eval_chunks *chunks, uint64_t number, uint64_t end,
-                          struct item *item)
+/* Returns the number of the first loose chunk in [@number, @end) and its @item, or @end. */
+static uint64_t seek_loose(const struct eval_chunks *chunks, uint64_t number, uint64_t end,
+                           struct item *item)
 {
     uint8_t bytes[STRING_CHUNK_KEY_SIZE];
     for (uint32_t probes = 1; number < end; probes++) {
@@ -63,6 +65,110 @@ uint64_t eval_chunks_seek(const struct eval_chunks *chunks, uint64_t number, uin
     return end;
 }
 
+/* Receives the bytes of a string in [offset, end). */
+struct window {
+    uint64_t offset, end;
+    uint8_t *room;
+    uint64_t size; /* The room is initialized up to here. */
+};
+
+/* The chunks may come in any order. */
+static bool copy_chunk(const struct eval_chunks *chunks, uint64_t number, struct slice value,
+                       struct window *window)
+{
+    if (value.size > chunks->metadata->chunk_size)
+        return eval_error_broken(chunks->eval, CORRUPT_TEXT);
+    const uint64_t start = number * chunks->metadata->chunk_size;
+    const uint64_t from = start > window->offset ? start : window->offset;
+    const uint64_t to = smaller(start + value.size, window->end);
+    if (from >= to) return true;
+
+    const uint64_t at = from - window->offset;
+    if (at > window->size) memset(window->room + window->size, 0, at - window->size);
+    memcpy(window->room + at, value.data + (from - start), to - from);
+    if (to - window->offset > window->size) window->size = to - window->offset;
+    return true;
+}
+
+/* ---- chunks in blocks ------------------------------------------------------------------------- */
+
+/* Iterates over the live chunks in blocks, from `number` up to `end`. Zero-initialize the rest. */
+struct block_walk {
+    uint64_t number, end; /* They are equal at the end. */
+    struct slice value;   /* Of the chunk `number`. */
+    const struct block *block;
+    struct keyed_block_mask mask;
+    uint32_t at;
+};
+
+static struct eval_blocks blocks_of(const struct eval_chunks *chunks)
+{
+    return (struct eval_blocks){.eval = chunks->eval,
+                                .id = &chunks->metadata->id,
+                                .space = chunks->space,
+                                .section = ELEMENT_POSITION,
+                                .is_applied = chunks->is_applied};
+}
+
+static bool has_blocks(const struct eval_chunks *chunks)
+{
+    const struct eval_blocks blocks = blocks_of(chunks);
+    return eval_blocks_exist(&blocks);
+}
+
+/* Finds the first chunk from walk.number on. */
+static bool next_in_blocks(const struct eval_chunks *chunks, struct block_walk *walk)
+{
+    while (walk->number < walk->end) {
+        if (walk->at == walk->mask.count) {
+            const struct eval_blocks blocks = blocks_of(chunks);
+            const uint64_t name = __builtin_bswap64(walk->number);
+            struct keyed_block_key key;
+            charge(chunks->eval, 4);
+            if (!eval_blocks_seek(&blocks, slice_of(&name, sizeof name), &key)) break;
+            walk->block = eval_blocks_load(&blocks, &key, &walk->mask);
+            if (walk->block == NULL) return false;
+            walk->at = block_rank(walk->block, slice_of(&name, sizeof name));
+        }
+
+        const struct element chunk = block_entry(walk->block, walk->at);
+        if (chunk.name.size != sizeof(uint64_t))
+            return eval_error_broken(chunks->eval, CORRUPT_TEXT);
+        walk->number = element_number(chunk.name.data);
+        walk->value = chunk.value;
+        if (walk->number >= walk->end) break;
+        if (!block_mask_has(&walk->mask.removed, walk->at++)) return true;
+        walk->number++;
+    }
+    walk->number = walk->end;
+    return true;
+}
+
+static NOINLINE bool copy_blocks(const struct eval_chunks *chunks, struct window *window)
+{
+    const uint64_t chunk_size = chunks->metadata->chunk_size;
+    struct block_walk walk = {.number = window->offset / chunk_size,
+                              .end = (window->end + chunk_size - 1) / chunk_size};
+    charge(chunks->eval, (int64_t)((window->end - window->offset) / WORK_VECTOR_BYTES_PER_UNIT));
+    for (; next_in_blocks(chunks, &walk); walk.number++) {
+        if (walk.number == walk.end) return true;
+        if (!copy_chunk(chunks, walk.number, walk.value, window)) break;
+    }
+    return false;
+}
+
+/* ---- both forms ------------------------------------------------------------------------------- */
+
+bool eval_chunks_seek(const struct eval_chunks *chunks, uint64_t *number, uint64_t end)
+{
+    struct item item;
+    struct block_walk walk = {.number = *number, .end = seek_loose(chunks, *number, end, &item)};
+    if (walk.number < walk.end && !has_blocks(chunks)) walk.number = walk.end;
+    if (!next_in_blocks(chunks, &walk)) return false;
+    *number = walk.number;
+    return true;
+}
+
 /* eval_chunks_read_run() without the cache. */
 static bool read_stored(const struct eval_chunks *chunks, uint64_t offset, uint64_t end,
                         uint8_t *room, struct slice *bytes)
@@ -72,11 +178,12 @@ static bool read_stored(const struct eval_chunks *chunks, uint64_t offset, uint6
     const uint64_t end_number = (end + chunk_size - 1) / chunk_size;
     bool waits = eval->waits; /* For an earlier run, or another key of MGET. */
     struct item item;
+    struct window window = {.offset = offset, .end = end, .room = room};
+    uint64_t loose_count = 0;
     eval->reads_chunks = true;
-    *bytes = slice_of(room, 0);
-    for (uint64_t number = offset / chunk_size;; number++) {
+    for (uint64_t number = offset / chunk_size;; number++, loose_count++) {
         struct slice value;
-        number = eval_chunks_seek(chunks, number, end_number, &item);
+        number = seek_loose(chunks, number, end_number, &item);
         if (number == end_number) break;
         charge(eval, 1 + (int64_t)(chunk_size / WORK_VECTOR_BYTES_PER_UNIT));
         eval->waits = false;
@@ -85,16 +192,14 @@ static bool read_stored(const struct eval_chunks *chunks, uint64_t offset, uint6
             waits = true;
             continue;
         }
-        if (value.size > chunk_size) return eval_error_broken(eval, CORRUPT_TEXT);
-
-        const uint64_t start = number * chunk_size;
-        const uint64_t from = start > offset ? start : offset;
-        const uint64_t to = smaller(start + value.size, end);
-        if (from >= to) continue;
-        memset(room + bytes->size, 0, from - offset - bytes->size);
-        memcpy(room + (from - offset), value.data + (from - start), to - from);
-        bytes->size = to - offset;
+        if (!copy_chunk(chunks, number, value, &window)) return false;
     }
+
+    eval->waits = false;
+    if (loose_count < end_number - offset / chunk_size && has_blocks(chunks) &&
+        !copy_blocks(chunks, &window))
+        return false;
+    *bytes = slice_of(room, window.size);
     eval->waits = waits;
     return !waits;
 }
@@ -123,7 +228,7 @@ bool eval_chunks_read_run(const struct eval_chunks *chunks, uint64_t offset, uin
 {
     const uint64_t chunk_size = chunks->metadata->chunk_size;
     struct slice run = {0};
-    if (end - offset < EVAL_CACHE_CHUNKS_MIN * chunk_size)
+    if (end - offset < EVAL_CACHE_CHUNKS_MIN * chunk_size || has_blocks(chunks))
         return read_stored(chunks, offset, end, room, bytes);
     const uint64_t skipped = offset % (EVAL_CHUNKS_RUN_COUNT * chunk_size);
     CHECK(skipped + end - offset <= EVAL_CHUNKS_RUN_COUNT * chunk_size);

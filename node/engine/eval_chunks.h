@@ -4,7 +4,8 @@
  * parts of one. They return false as eval_value() does.
  *
  * Looking up and verifying a chunk takes ten times as long as copying it. Long reads therefore keep aligned runs of
- * chunks in the value cache. A change of the string affects only its own run. */
+ * chunks in the value cache. A change of the string affects only its own run. A string with blocks uses the block
+ * cache instead. */
 #ifndef KV_ENGINE_EVAL_CHUNKS_H
 #define KV_ENGINE_EVAL_CHUNKS_H
 
@@ -23,9 +24,8 @@ struct eval_chunks {
 
 /* Decodes the metadata of the chunked string @item. */
 bool eval_chunks_metadata(struct eval *eval, struct item *item, struct metadata *metadata);
-/* Returns the number of the first stored chunk in [@number, @end) and its @item, or @end if there is none. */
-uint64_t eval_chunks_seek(const struct eval_chunks *chunks, uint64_t number, uint64_t end,
-                          struct item *item);
+/* Advances *@number to the first stored chunk before @end, or to @end if there is none. */
+bool eval_chunks_seek(const struct eval_chunks *chunks, uint64_t *number, uint64_t end);
 /* Reads the @bytes in [@offset, @end), which is within one run. The result is shorter if only zeros follow. It is in
  * @room, or borrowed from the cache until the next eval_*. */
 bool eval_chunks_read_run(const struct eval_chunks *chunks, uint64_t offset, uint64_t end,

@@ -8,6 +8,7 @@
 #include "node/engine/blocking.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
+#include "node/engine/gc/packer.h"
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
 #include "node/engine/touches.h"
@@ -235,6 +236,7 @@ static void collect_store(struct metrics *metrics)
     metrics->store.stats = store_stats(store);
     metrics->store.cache = store_cache_stats(store);
     metrics->store.space = store_compaction(store);
+    metrics->store.space.is_forced |= packer_forced_progress(metrics->core->shard) != 0;
     metrics->store.damage = *store_damage(store);
     struct store_compaction all = metrics->store.space;
     all.total_written = shard_sums_named(metrics->core, "written_bytes_total", all.total_written);

@@ -362,7 +362,7 @@ static const struct metric stats[] = {
             .help =
                 "Deleted large collections whose elements this node garbage-collected as leader.")},
     {COUNTER(.info = "blocks_written", .metric = "blocks_written_total", CORE(stats.blocks_written),
-             .help = "Blocks of list or stream entries that this node built as leader.")},
+             .help = "Blocks of elements that this node built as leader.")},
     {COUNTER(.info = "blocks_read", .metric = "blocks_read_total", CORE(stats.blocks_read),
              .help = "Reads of such blocks that missed the block cache.")},
     {GAUGE(.info = "long_commands", .metric = "long_commands", NODE(jobs),

@@ -13,6 +13,18 @@ static enum err get_in(const struct hash_source *source, const struct element_id
         source->owner, element_key_name(source->subkey, id, source->storage_id, name), element);
 }
 
+static enum err get_stored(const struct hash_source *source, struct slice name,
+                           struct element *element)
+{
+    enum err err = ERR_MORE;
+    while (err == ERR_MORE) {
+        err = get_in(source, &source->metadata.id, name, element);
+        if (err == ERR_NOT_FOUND)
+            err = source->get_packed(source, buf_slice(source->subkey), element);
+    }
+    return err;
+}
+
 /* A delta that is being merged has the newer values. @name is what the subkey has. */
 static enum err get_newest(const struct hash_source *source, struct slice name,
                            struct element *element)
@@ -22,7 +34,7 @@ static enum err get_newest(const struct hash_source *source, struct slice name,
     const enum err err = element_id_is_none(&metadata->delta)
                              ? ERR_NOT_FOUND
                              : get_in(source, &metadata->delta, name, element);
-    if (err == ERR_NOT_FOUND) return get_in(source, &metadata->id, name, element);
+    if (err == ERR_NOT_FOUND) return get_stored(source, name, element);
     if (err != OK) return err;
     if (value->size == 0 || value->data[0] != EFFECT_PUT) return ERR_NOT_FOUND;
     *value = slice_of(value->data + 1, value->size - 1);

@@ -11,6 +11,9 @@ struct hash_source {
     struct buf *subkey; /* Scratch space. */
     /* Sets the decompressed value and the expiry of @element. ERR_NOT_FOUND: there is no such @subkey. */
     enum err (*get_subkey)(void *owner, struct slice subkey, struct element *element);
+    /* The same for a @subkey that is not loose, but may be in a block. ERR_MORE: it may have moved meanwhile. */
+    enum err (*get_packed)(const struct hash_source *source, struct slice subkey,
+                           struct element *element);
     void *owner;
 };
 

@@ -9,6 +9,7 @@
 #include "node/search/indexer_inner.h"
 #include "storage/format/compress.h"
 #include "storage/base/hash.h"
+#include "storage/format/keyed_block.h"
 
 #define TEXT_FACTOR 96u /* Every third byte may begin a new term. */
 #define FIELD_SIZE 320u /* With one new term. */
@@ -64,6 +65,23 @@ static enum err get_subkey(void *owner, struct slice subkey, struct element *ele
     if (item.has_value) return unpack(estimate, item.is_packed, &element->value);
     estimate->unread_size = item.entry != NULL ? keydir_info(item.entry).value_size
                                                : shard->batches.in_flight_size;
+    return ERR_AGAIN;
+}
+
+/* The command has not written a field that is in a block. Its size is unknown. */
+static enum err get_packed(const struct hash_source *hash, struct slice subkey,
+                           struct element *element)
+{
+    struct estimate *estimate = hash->owner;
+    struct keyed_block_key key;
+    const struct slice marker = keyed_block_key_make(&key, subkey.data, ELEMENT_MASK,
+                                                     slice_text(""));
+    (void)element;
+    if (!view_find(estimate->indexer->core->shard,
+                   space_of_elements(space_database(estimate->effect->space)), marker, false)
+             .exists)
+        return ERR_NOT_FOUND;
+    estimate->unread_size = estimate->is_new ? KEYED_BLOCK_FIELD_SIZE_MAX : 0;
     return ERR_AGAIN;
 }
 
@@ -213,6 +231,7 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
     estimate.hash = (struct hash_source){.storage_id = shard->storage_id,
                                          .subkey = &indexer->estimate.subkey,
                                          .get_subkey = get_subkey,
+                                         .get_packed = get_packed,
                                          .owner = &estimate};
     if (index->schema.type == KEY_HASH && !metadata_decode(effect->value, &estimate.hash.metadata))
         return 0;

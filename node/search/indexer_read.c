@@ -2,10 +2,12 @@
  *
  * Commands read keys through eval.h, which needs a session and a leader, and hides what has expired. This reads the
  * applied state as it is. The key may change at any pause. It is then queued again, so a mixed result is never used. */
+#include "node/engine/eval_blocks.h"
 #include "node/engine/shard.h"
 #include "node/runtime/fiber.h"
 #include "node/search/indexer_inner.h"
 #include "storage/format/compress.h"
+#include "storage/format/keyed_block.h"
 #include "storage/store_value.h"
 #include "storage/store_past.h"
 #include "node/search/index_filter.h"
@@ -75,6 +77,94 @@ static enum err get_subkey(void *owner, struct slice subkey, struct element *ele
                &element->value, &element->expiry_ms);
 }
 
+/* The first subkey from @probe on in its section that is not newer than @revision, or NULL. */
+static const struct keydir_entry *seek(const struct keydir *keys, struct slice probe,
+                                       uint64_t revision)
+{
+    struct keydir_cursor cursor;
+    const struct slice prefix = slice_of(probe.data, ELEMENT_PREFIX_SIZE);
+    for (const struct keydir_entry *entry = keydir_seek(keys, probe, &cursor);
+         entry != NULL && slice_has_prefix(keydir_entry_key(entry), prefix);
+         entry = keydir_next(&cursor)) {
+        if (entry->revision <= revision) return entry;
+    }
+    return NULL;
+}
+
+/* The mask of the block that may hold @subkey, or NULL. */
+static const struct keydir_entry *find_mask(const struct indexer *indexer, struct slice subkey)
+{
+    struct keyed_block_key key;
+    const uint16_t space = space_of_elements(indexer->current->stored);
+    const struct keydir *present = store_keydir(indexer->core->shard->store, space);
+    const struct slice probe = keyed_block_key_copy(&key, subkey, ELEMENT_NAME_MASK);
+    const struct read_snapshot *snapshot = indexer_pending_snapshot(indexer->core,
+                                                                    indexer->current);
+    if (snapshot == NULL) return seek(present, probe, UINT64_MAX);
+
+    const struct keydir_entry *kept = seek(present, probe, snapshot->revision);
+    const struct keydir_entry *old = seek(read_snapshot_past(snapshot, space, probe)->undo, probe,
+                                          snapshot->revision);
+    if (kept == NULL || old == NULL) return kept != NULL ? kept : old;
+    return slice_compare(keydir_entry_key(old), keydir_entry_key(kept)) < 0 ? old : kept;
+}
+
+/* Reads the block at @key through the cache, since the other fields are likely to be there too. */
+static enum err get_block(struct indexer *indexer, struct slice key,
+                          const struct block_cache_slot **slot)
+{
+    struct shard *shard = indexer->core->shard;
+    const uint16_t space = space_of_elements(indexer->current->stored);
+    const struct keydir_entry *entry = find(indexer, space, key);
+    if (entry == NULL) return ERR_NOT_FOUND;
+    const uint64_t revision = entry->revision;
+    *slot = block_cache_find(&shard->block_cache, revision);
+    if (*slot != NULL) return OK;
+
+    struct element block;
+    const enum err err = get_subkey(indexer, key, &block);
+    entry = find(indexer, space, key);
+    if (entry == NULL || entry->revision != revision) return ERR_MORE;
+    if (err != OK) return err;
+    *slot = eval_blocks_cache(shard, key, revision, block.value);
+    return *slot != NULL ? OK : ERR_CORRUPT;
+}
+
+/* Packing does not queue the key again, so a block that is replaced during a pause restarts the lookup. */
+static enum err get_packed(const struct hash_source *hash, struct slice subkey,
+                           struct element *element)
+{
+    struct indexer *indexer = hash->owner;
+    struct keyed_block_key key;
+    struct keyed_block_mask mask;
+    const struct keydir_entry *entry = find_mask(indexer, subkey);
+    if (entry == NULL) return ERR_NOT_FOUND;
+
+    /* A delta merges its masks after the fields that it deletes. */
+    const struct keydir_entry *newer = find(
+        indexer, space_of_elements(indexer->current->stored),
+        keyed_block_key_make(&key, hash->metadata.delta.bytes, ELEMENT_NAME_MASK,
+                             keyed_block_name(keydir_entry_key(entry))));
+    struct slice stored = keydir_info(newer != NULL ? newer : entry).inline_value;
+    if (newer != NULL && stored.size <= 1) return ERR_NOT_FOUND;
+    if (newer != NULL) stored = slice_of(stored.data + 1, stored.size - 1);
+    if (!keyed_block_mask_decode(stored, &mask)) return ERR_CORRUPT;
+
+    const struct block_cache_slot *slot = NULL;
+    uint32_t at = 0;
+    const enum err err = get_block(
+        indexer, keyed_block_key_copy(&key, keydir_entry_key(entry), ELEMENT_NAME_BLOCK), &slot);
+    if (err != OK) return err;
+    if (!block_find(&slot->block, &mask.removed, keyed_block_name(subkey), &at))
+        return ERR_NOT_FOUND;
+
+    const struct slice value = block_entry(&slot->block, at).value;
+    indexer->value.size = 0;
+    buf_append(&indexer->value, value.data, value.size);
+    *element = (struct element){.value = buf_slice(&indexer->value)};
+    return OK;
+}
+
 static enum err read_hash(struct indexer *indexer, const struct hash_source *hash,
                           struct extract *extract)
 {
@@ -101,6 +191,7 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
     struct hash_source hash = {.storage_id = indexer->core->shard->storage_id,
                                .subkey = &indexer->subkey,
                                .get_subkey = get_subkey,
+                               .get_packed = get_packed,
                                .owner = indexer};
     enum err err = get(indexer, space_of_keys(database), key, type, &value, &expiry_ms);
     if (err == OK && type == KEY_HASH && !metadata_decode(value, &hash.metadata)) err = ERR_CORRUPT;

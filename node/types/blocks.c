@@ -1,12 +1,8 @@
 #include "node/types/blocks.h"
 
+#include "node/engine/eval_blocks.h"
 #include "node/engine/gc/block_writer.h"
-#include "node/runtime/context.h"
-#include "node/runtime/counters.h"
 #include "node/types/collection_raw.h"
-
-#define CACHE_SIZE (32u * MIB)
-#define CACHE_SHARE 64u /* Of the node's memory. */
 
 static struct item find_subkey(const struct collection *collection, struct slice key)
 {
@@ -16,8 +12,7 @@ static struct item find_subkey(const struct collection *collection, struct slice
 
 NOINLINE void blocks_join_writer(struct collection *collection)
 {
-    if (collection->type != KEY_LIST && collection->type != KEY_STREAM) return;
-    const uint64_t batch = block_writer_open(collection->eval, collection->key,
+    const uint64_t batch = block_writer_open(collection->eval, collection->key, collection->type,
                                              &collection->metadata);
     if (batch > collection->flight) collection->flight = batch;
 }
@@ -113,12 +108,14 @@ struct block_mask blocks_mask(const struct collection *collection, const struct 
 static const struct block_cache_slot *find_cached(const struct collection *collection,
                                                   struct slice name)
 {
-    const struct block_cache_slot *slot = block_cache_find(&collection->eval->shard->block_cache,
-                                                           &collection->metadata.id, name);
+    const struct block_cache_slot *slot = block_cache_guess(&collection->eval->shard->block_cache,
+                                                            &collection->metadata.id, name);
     if (slot == NULL || slot->revision == 0) return NULL;
     const struct item item = find_subkey(collection,
                                          blocks_key(collection, ELEMENT_BLOCK, &slot->block.key));
-    return item.revision == slot->revision ? slot : NULL;
+    return item.revision == slot->revision
+               ? block_cache_find(&collection->eval->shard->block_cache, item.revision)
+               : NULL;
 }
 
 bool blocks_first(const struct collection *collection, const struct blocks_span *span,
@@ -138,35 +135,38 @@ bool blocks_first(const struct collection *collection, const struct blocks_span 
     return true;
 }
 
+/* Requests the blocks that a cursor will need after that of @ref. */
+static void prefetch(const struct collection *collection, const struct blocks_ref *ref)
+{
+    const struct order_range range = collection_subkeys_range(collection, ELEMENT_BLOCK);
+    const uint64_t rank = order_rank(&range, blocks_key(collection, ELEMENT_BLOCK, &ref->key));
+    const uint64_t before = rank < ref->ahead_count ? rank : ref->ahead_count;
+    eval_blocks_prefetch(collection->eval, collection_space(collection), &range,
+                         ref->is_reverse ? rank - before : rank + 1,
+                         ref->is_reverse ? before : ref->ahead_count);
+}
+
 static const struct block_cache_slot *read_block(const struct collection *collection,
-                                                 const struct block_key *key)
+                                                 const struct blocks_ref *ref)
 {
     struct eval *eval = collection->eval;
-    const uint64_t share = config_usable_memory(eval->shard->config) / CACHE_SHARE /
-                           (eval->shard->config->other_shard_count + 1);
-    struct slice value;
-    struct item item;
     for (;; task_await(eval)) {
-        item = find_subkey(collection, blocks_key(collection, ELEMENT_BLOCK, key));
+        const struct slice key = blocks_key(collection, ELEMENT_BLOCK, &ref->key);
+        struct item item = find_subkey(collection, key);
         if (!item.exists) collection_raw_fail(collection);
-        if (eval_any_value(eval, &item, &value)) break;
+        const struct block_cache_slot *slot = eval_blocks_read(eval, key, &item);
+        if (slot != NULL) {
+            task_release_values(eval);
+            return slot;
+        }
+        prefetch(collection, ref);
     }
-    struct block_cache_slot *slot = block_cache_add(&eval->shard->block_cache,
-                                                    &collection->metadata.id, key, value,
-                                                    share < CACHE_SIZE ? share : CACHE_SIZE);
-    if (slot == NULL) collection_raw_fail(collection);
-    slot->revision = item.revision;
-    eval->task->units -= (int64_t)(WORK_UNITS_PER_COLD_VALUE + value.size / 512);
-    eval->core->stats.blocks_read++;
-    task_release_values(eval);
-    return slot;
 }
 
 const struct block *blocks_load(const struct collection *collection, struct blocks_ref *ref)
 {
     if (ref->slot == NULL || ref->slot->filled != ref->filled) {
-        ref->slot = find_cached(collection, block_first(&ref->key));
-        if (ref->slot == NULL) ref->slot = read_block(collection, &ref->key);
+        ref->slot = read_block(collection, ref);
         ref->filled = ref->slot->filled;
     }
     return &ref->slot->block;

@@ -29,6 +29,8 @@ struct blocks_ref {
     struct block_mask mask;
     const struct block_cache_slot *slot; /* Holds the contents while slot.filled is `filled`. */
     uint64_t filled;
+    uint32_t ahead_count; /* Further blocks to request if this one is on disk. */
+    bool is_reverse;      /* They precede it. */
 };
 
 /* What a task remembers about such a collection. */

@@ -114,7 +114,7 @@ void blocks_remove(struct collection *collection, uint64_t rank, uint64_t count,
     /* The effects have the same order as without blocks. */
     blocks_span_all(&span, collection->type == KEY_LIST);
     if (blocks_is_bulk(collection, count)) {
-        name_at(collection, rank, &span.low, false);
+        if (rank > 0) name_at(collection, rank, &span.low, false);
         name_at(collection, rank + count - 1, &span.end, true);
         ends[1] = element_number(span.end.bytes);
         remove_span(collection, &span);
@@ -129,7 +129,7 @@ void blocks_remove(struct collection *collection, uint64_t rank, uint64_t count,
         }
     }
     blocks_flush(collection);
-    ends[0] = element_number(span.low.bytes);
+    ends[0] = rank > 0 ? element_number(span.low.bytes) : collection->metadata.first;
     collection->blocks->count = rank;
     blocks_bound_set(&collection->blocks->end, blocks_slice(&span.low), false);
 }

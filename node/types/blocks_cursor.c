@@ -1,4 +1,5 @@
 /* blocks_cursor.c - merges the loose entries and the blocks of a span. */
+#include "node/engine/eval_blocks.h"
 #include "node/types/blocks.h"
 #include "node/types/collection_raw.h"
 
@@ -165,6 +166,12 @@ static void next_block(struct blocks_cursor *cursor)
     task_work(collection->eval, 1);
     cursor->has_more_blocks = blocks_first(collection, span, &cursor->block);
     if (!cursor->has_more_blocks) return;
+    if (cursor->wants_values && cursor->left <= collection->metadata.count) {
+        const uint64_t count = cursor->left / key->count;
+        cursor->block.ahead_count = count < EVAL_BLOCKS_PREFETCH_COUNT ? (uint32_t)count
+                                                                       : EVAL_BLOCKS_PREFETCH_COUNT;
+        cursor->block.is_reverse = span->is_reverse;
+    }
     if (!blocks_span_contains(span, key)) {
         const struct block *block = blocks_load(collection, &cursor->block);
         cursor->low = block_rank(block, blocks_slice(&span->low));

@@ -2,6 +2,7 @@
 
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
+#include "node/engine/gc/packer.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/types/blocks.h"
 #include "node/types/collection_members.h"
@@ -272,6 +273,8 @@ static bool read_metadata(struct collection *collection)
     task_release_values(eval);
     if (!element_id_is_none(&collection->metadata.delta)) await_merge(eval, &collection->metadata);
     if (collection->metadata.has_tombstones) collection_tombstones_open(collection);
+    if (collection_has_subkeys(collection))
+        packer_note_use(eval, collection->key, &collection->metadata);
     if (eval->shard->block_writer.is_active) blocks_join_writer(collection);
     return true;
 }

@@ -2,13 +2,15 @@
  * need no lookup, digest or label, which is several times faster than adding each element. */
 #include "node/types/collection_members.h"
 #include "node/types/collection_raw.h"
+#include "node/types/packed.h"
 
 bool collection_copy_subkeys(struct collection *to, struct collection *from)
 {
     const struct metadata *metadata = &from->metadata;
     struct collection_pair pair;
     if (from->type == KEY_LIST || metadata->count <= METADATA_EMBEDDED_COUNT_MAX ||
-        metadata->has_tombstones || (metadata->dues[0] | metadata->dues[1]) != 0)
+        metadata->has_tombstones || (metadata->dues[0] | metadata->dues[1]) != 0 ||
+        packed_exists(from))
         return false;
     collection_subkeys_begin(to);
     to->metadata.flags |= metadata->flags & METADATA_LONG_NAMES;

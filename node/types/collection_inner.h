@@ -38,13 +38,15 @@ struct collection {
     enum key_type type;
     uint8_t database;
     bool is_changed;
-    bool is_created;     /* Created rather than opened. */
-    bool replaces;       /* The key's current value has different elements than this collection. */
-    bool is_fresh;       /* This task assigned the id. */
-    bool has_new_names;  /* See collection_expect_new_names(). */
-    bool knows_blocks;   /* `blocks` is valid. */
-    uint32_t edit_count; /* Embedded elements that were replaced or removed. */
-    uint32_t capacity;   /* Capacity of `elements`. */
+    bool is_created;    /* Created rather than opened. */
+    bool replaces;      /* The key's current value has different elements than this collection. */
+    bool is_fresh;      /* This task assigned the id. */
+    bool has_new_names; /* See collection_expect_new_names(). */
+    bool knows_blocks;  /* `blocks` and `is_packed` are valid. */
+    bool is_packed;     /* It has keyed blocks (packed.h). */
+    uint32_t dropped_count; /* Those that its delta deletes. */
+    uint32_t edit_count;    /* Embedded elements that were replaced or removed. */
+    uint32_t capacity;      /* Capacity of `elements`. */
     uint64_t expiry_ms;
     /* The metadata to write. It has a delta only if this task created one. */
     struct metadata metadata;
@@ -108,8 +110,9 @@ static inline bool collection_is_applied(const struct collection *collection)
 /* A stream's consumer groups change without its metadata, so `flight` does not cover them. */
 static inline bool collection_is_applied_in(const struct collection *collection, uint8_t section)
 {
-    return section > ELEMENT_ENTRY ? collection->eval->is_local || collection->eval->is_applied
-                                   : collection_is_applied(collection);
+    return section > ELEMENT_ENTRY && section < ELEMENT_NAME_BLOCK
+               ? collection->eval->is_local || collection->eval->is_applied
+               : collection_is_applied(collection);
 }
 
 /* collection.c */
@@ -166,7 +169,8 @@ void collection_busy_sort(struct collection_walk *walk);
 /* Assigns an id to the collection, which starts without elements. */
 void collection_subkeys_begin(struct collection *collection);
 struct order_range collection_subkeys_range(const struct collection *collection, uint8_t section);
-/* These operate on the key in shard.element_key, and do not pause. @has_kind: the value comes from a delta. */
+/* These operate on the key in shard.element_key. A write also removes the subkey from its keyed block, and pauses only
+ * to read that. The lookup ignores blocks. @has_kind: the value comes from a delta. */
 struct item collection_subkeys_find(const struct collection *collection, bool *has_kind);
 #define COLLECTION_NEW_KEY (&(const uint64_t){0}) /* @previous of a key that does not exist. */
 /* @previous: as in struct item; NULL: it is looked up. */

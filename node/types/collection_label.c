@@ -6,6 +6,7 @@
  * by name is the 12 bytes after its prefix. If no number is free, the smallest sparse enough window around that place
  * is relabelled evenly, as in the order-maintenance algorithm of Bender et al. (2002). */
 #include "node/types/collection_members.h"
+#include "node/types/packed.h"
 
 __extension__ typedef unsigned __int128 number_t;
 
@@ -63,9 +64,16 @@ static const struct order_range *range_of(struct ties *ties)
     return &ties->range;
 }
 
-/* Borrowed until the next effect or pause. */
+static uint64_t rank_of(struct ties *ties, struct slice key)
+{
+    return packed_exists(ties->zset) ? packed_rank(ties->zset, key)
+                                     : order_rank(range_of(ties), key);
+}
+
+/* Borrowed until the next effect or pause, or until another subkey is built. */
 static struct slice key_at(struct ties *ties, uint64_t rank)
 {
+    if (packed_exists(ties->zset)) return packed_key_at(ties->zset, ELEMENT_SCORE, rank);
     if (rank < ties->cached_first || rank >= ties->cached_end) {
         ties->cached_first = rank - ties->first > CACHE_RADIUS ? rank - CACHE_RADIUS : ties->first;
         ties->cached_end = ties->end - rank > CACHE_RADIUS ? rank + CACHE_RADIUS : ties->end;
@@ -74,12 +82,6 @@ static struct slice key_at(struct ties *ties, uint64_t rank)
                    (uint32_t)(ties->cached_end - ties->cached_first), ties->cached);
     }
     return keydir_entry_key(ties->cached[rank - ties->cached_first]);
-}
-
-static struct item item_of(const struct ties *ties, struct slice key)
-{
-    const struct collection *zset = ties->zset;
-    return view_find(zset->eval->shard, collection_space(zset), key, collection_is_applied(zset));
 }
 
 /* The result is borrowed from the store. *@is_long may be NULL. */
@@ -91,8 +93,10 @@ static struct slice name_at(struct ties *ties, uint64_t rank, bool *is_long)
     task_release_values(eval);
     charge_work(ties, WORK_UNITS_PER_COLD_VALUE);
     for (;; task_await(eval)) {
-        const struct slice key = key_at(ties, rank);
-        struct item item = item_of(ties, key);
+        struct slice key = key_at(ties, rank);
+        struct item item = packed_item(ties->zset, key);
+        if (item.previous == PACKED_PREVIOUS)
+            key = buf_slice(&eval->shard->element_key); /* It may have moved. */
         if (!eval_any_value(eval, &item, &value)) {
             invalidate(ties);
             continue;
@@ -148,14 +152,14 @@ static struct ties search(struct collection *zset, double score, struct slice na
 {
     struct ties ties = {.zset = zset, .score = score, .name = name, .is_applied = is_applied};
     struct buf *key = &zset->eval->shard->element_key;
-    const struct order_range *range = range_of(&ties);
     CHECK(name.size > LONG_NAME_PREFIX_SIZE);
     /* A member that equals the prefix sorts before all labels, and is not a tie. */
     (void)collection_score_key(zset, score, slice_of(name.data, LONG_NAME_PREFIX_SIZE));
     buf_u8(key, 0);
-    ties.first = ties.low = ties.by_name = order_rank(range, buf_slice(key));
-    for (key->size--; ++key->data[key->size - 1] == 0;) key->size--;
-    ties.end = ties.high = order_rank(range, buf_slice(key));
+    ties.first = ties.low = ties.by_name = rank_of(&ties, buf_slice(key));
+    (void)collection_score_key(zset, score, slice_of(name.data, LONG_NAME_PREFIX_SIZE));
+    while (++key->data[key->size - 1] == 0) key->size--;
+    ties.end = ties.high = rank_of(&ties, buf_slice(key));
     if (ties.first == ties.end) return ties;
 
     /* The purge would change the stored ranks while the job pauses. */
@@ -163,7 +167,7 @@ static struct ties search(struct collection *zset, double score, struct slice na
         zset->eval->shard->snapshot == NULL)
         collection_tombstones_await(zset);
     if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
-    ties.by_name = order_rank(range, collection_score_key(zset, score, name));
+    ties.by_name = rank_of(&ties, collection_score_key(zset, score, name));
     /* The likely places: just after the command's previous member, after all ties, or among members that are stored
      * by name. */
     const uint64_t hint = zset->next_tie_rank;
@@ -251,7 +255,7 @@ static void free_numbers(struct ties *ties)
 /* Greater for a member that was written later. */
 static uint64_t recency_at(struct ties *ties, uint64_t rank)
 {
-    const struct item item = item_of(ties, key_at(ties, rank));
+    const struct item item = packed_item(ties->zset, key_at(ties, rank));
     if (item.flight == 0) return item.revision;
     return (UINT64_C(1) << 63) + revision_of(item.flight, 0) + item.flight_ordinal;
 }
@@ -275,7 +279,8 @@ static bool is_sequence(struct ties *ties, bool is_ascending)
 static bool sorts_by_name(const struct ties *ties)
 {
     return ties->by_name == ties->low &&
-           !item_of(ties, collection_score_key(ties->zset, ties->score, ties->name)).exists;
+           !packed_item(ties->zset, collection_score_key(ties->zset, ties->score, ties->name))
+                .exists;
 }
 
 bool collection_label_assign(struct collection *zset, const struct element *member,
@@ -285,7 +290,7 @@ bool collection_label_assign(struct collection *zset, const struct element *memb
     if (zset->eval->task->uses_delta && !zset->is_fresh) task_require_write_set(zset->eval);
     const struct slice prefix = collection_score_key(
         zset, member->score, slice_of(member->name.data, LONG_NAME_PREFIX_SIZE));
-    const enum order_tie tie = zset->eval->write_set != NULL
+    const enum order_tie tie = zset->eval->write_set != NULL || packed_exists(zset)
                                    ? ORDER_TIE_IN_FLIGHT
                                    : order_find_tie(zset->eval->shard, collection_space(zset),
                                                     prefix);

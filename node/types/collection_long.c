@@ -4,6 +4,7 @@
 
 #include "node/engine/cluster_version.h"
 #include "node/types/collection_members.h"
+#include "node/types/packed.h"
 #include "storage/store_disk.h"
 
 #define DIGEST_SIZE (LONG_NAME_REFERENCE_SIZE - LONG_NAME_MAGIC_SIZE)
@@ -111,11 +112,12 @@ void collection_long_delete(struct collection *collection, struct slice name,
     collection_subkeys_delete(collection, NULL);
 }
 
-struct slice collection_long_score_key(const struct collection *zset, struct slice key)
+struct slice collection_long_score_key(struct collection *zset, struct slice key)
 {
     struct shard *shard = zset->eval->shard;
-    const struct item item = view_find(shard, collection_space(zset), key,
-                                       collection_is_applied(zset));
+    struct keyed_block_key copy;
+    key = keyed_block_key_copy(&copy, key, ELEMENT_NAME);
+    const struct item item = packed_item(zset, key);
     key = long_name_score_key(&shard->element_key, key, item.value);
     if (key.size == 0) task_fail_broken(zset->eval, COLLECTION_CORRUPT_TEXT);
     return key;

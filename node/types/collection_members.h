@@ -59,8 +59,8 @@ void collection_long_put(struct collection *collection, const struct element *el
 void collection_long_put_member(struct collection *zset, const struct element *member,
                                 struct slice reference, const uint8_t label[LONG_NAME_LABEL_SIZE],
                                 const struct element *old);
-/* Builds the SCORE subkey, which holds the name, of the long member with the NAME subkey @key. */
-struct slice collection_long_score_key(const struct collection *zset, struct slice key);
+/* Builds the SCORE subkey, which holds the name, of the long member with the NAME subkey @key. May pause. */
+struct slice collection_long_score_key(struct collection *zset, struct slice key);
 /* Deletes the NAME subkey. */
 void collection_long_delete(struct collection *collection, struct slice name,
                             struct slice reference);

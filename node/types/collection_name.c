@@ -1,5 +1,6 @@
 /* collection_name.c - access to fields and members by name. */
 #include "node/types/collection_members.h"
+#include "node/types/packed.h"
 #include "node/types/type.h"
 
 /* The result of looking up a name among the subkeys. */
@@ -30,11 +31,12 @@ static struct slice reference_of(const struct collection *collection, struct loo
     return found->reference;
 }
 
-static FLATTEN NOINLINE bool find_subkey(const struct collection *collection, struct slice name,
+static FLATTEN NOINLINE bool find_subkey(struct collection *collection, struct slice name,
                                          struct lookup *found)
 {
     (void)collection_name_key(collection, name);
     found->item = collection_subkeys_find(collection, &found->has_kind);
+    if (!found->item.exists && packed_exists(collection)) found->item = packed_find(collection);
     found->sort_key = name;
     return found->item.exists;
 }
@@ -59,7 +61,7 @@ static void read_score(const struct collection *zset, struct lookup *found)
 
 /* A name of almost any length may have either form, since the threshold can change. Leaves the NAME subkey in
  * shard.element_key if is_plain(). */
-static void find(const struct collection *collection, struct slice name, struct lookup *found)
+static void find(struct collection *collection, struct slice name, struct lookup *found)
 {
     found->name = name;
     found->reference.size = 0;
@@ -136,8 +138,7 @@ static uint64_t stored_rank(struct collection *zset, double score, struct slice 
         name = found.sort_key;
     }
     if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
-    const struct order_range range = collection_subkeys_range(zset, ELEMENT_SCORE);
-    return order_rank(&range, collection_score_key(zset, score, name));
+    return packed_rank(zset, collection_score_key(zset, score, name));
 }
 
 uint64_t collection_rank(struct collection *collection, double score, struct slice name)

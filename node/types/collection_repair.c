@@ -2,6 +2,7 @@
 
 #include "node/types/blocks.h"
 #include "node/types/collection_members.h"
+#include "node/types/packed.h"
 #include "node/types/stream_dedup.h"
 #include "node/types/stream_groups.h"
 #include "node/types/string_key.h"
@@ -22,8 +23,8 @@ static void await_stable_subkeys(struct collection *from)
 static void copy_members(struct collection *to, const struct collection *from)
 {
     struct collection stored = *from;
-    const struct order_range range = collection_subkeys_range(from, element_section_of(from->type));
-    stored.metadata.count = order_count(&range);
+    stored.knows_blocks = stored.is_packed = true; /* The marker may be lost. */
+    stored.metadata.count = packed_count(&stored, element_section_of(from->type));
     collection_rank_copy(to, &stored, 0, stored.metadata.count);
 }
 
@@ -63,8 +64,7 @@ static void copy_list(struct collection *to, struct collection *from)
 /* Lost chunks become holes. Returns the number of the others. An intact string is rejected like a plain one. */
 static uint64_t copy_string(struct collection *to, struct collection *from)
 {
-    const struct order_range range = collection_subkeys_range(from, ELEMENT_POSITION);
-    const uint64_t count = order_count(&range);
+    const uint64_t count = packed_count(from, ELEMENT_POSITION);
     if (count == from->metadata.count) task_fail(from->eval, EVAL_WRONGTYPE_TEXT);
     string_key_copy_chunks(to, from);
     return count;

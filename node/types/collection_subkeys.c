@@ -6,6 +6,7 @@
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/types/collection_inner.h"
+#include "node/types/packed.h"
 
 #define POSITION_FIRST (UINT64_C(1) << 63)
 
@@ -94,7 +95,7 @@ static NOINLINE void write_to_delta(struct collection *collection, struct effect
     task_add(collection->eval, effect, true);
 }
 
-static void write_subkey(struct collection *collection, struct effect effect,
+static void write_stored(struct collection *collection, struct effect effect,
                          const uint64_t *previous)
 {
     struct eval *eval = collection->eval;
@@ -113,6 +114,70 @@ static void write_subkey(struct collection *collection, struct effect effect,
         collection->flight = eval->shard->batches.open->number;
     collection->change_count++;
     task_add(eval, effect, collection->is_fresh && eval->job != NULL);
+}
+
+/* Deletes a keyed block of @section with its mask, and the marker with the last block. */
+static void drop_block(struct collection *collection, uint8_t section, struct slice name)
+{
+    const struct effect removal = {.kind = EFFECT_DELETE};
+    uint64_t count = 0;
+    for (uint8_t at = keyed_block_first_section(collection->type);
+         at <= element_section_of(collection->type); at++) {
+        const struct order_range masks = collection_subkeys_range(collection,
+                                                                  keyed_block_mask_section(at));
+        count += order_count(&masks);
+    }
+    count -= collection->dropped_count;
+    collection->dropped_count += collection->eval->task->uses_delta;
+
+    (void)packed_key(collection, keyed_block_mask_section(section), name);
+    write_stored(collection, removal, NULL);
+    (void)packed_key(collection, keyed_block_section(section), name);
+    write_stored(collection, removal, NULL);
+    if (count > 1) return;
+    (void)packed_key(collection, ELEMENT_MASK, slice_text(""));
+    write_stored(collection, removal, NULL);
+}
+
+/* Removes the subkey in shard.element_key from its keyed block, if it is live in one. */
+static NOINLINE void mask_subkey(struct collection *collection)
+{
+    struct packed_place place;
+    if (!packed_locate(collection, &place)) return;
+
+    struct keyed_block_key copy;
+    struct buf *key = &collection->eval->shard->element_key;
+    const uint8_t section = key->data[ELEMENT_ID_SIZE];
+    const struct slice subkey = keyed_block_key_copy(&copy, buf_slice(key), section);
+    const struct slice name = keyed_block_name(keyed_block_key_in(&place.key, section));
+    block_mask_set(&place.mask.removed, place.at);
+    collection->eval->task->mask_count++;
+    if (--place.mask.live_count == 0) {
+        drop_block(collection, section, name);
+    } else {
+        (void)packed_key(collection, keyed_block_mask_section(section), name);
+        write_stored(
+            collection,
+            (struct effect){.kind = EFFECT_PUT, .value = slice_of(&place.mask, sizeof place.mask)},
+            NULL);
+    }
+    (void)element_key_in(key, subkey, section);
+}
+
+/* The log gets the same effect whether the subkey is loose or in a block, so readers of the log can ignore masks. */
+static void write_subkey(struct collection *collection, struct effect effect,
+                         const uint64_t *previous)
+{
+    uint64_t revision = previous != NULL
+                            ? *previous
+                            : view_find(collection->eval->shard, collection_space(collection),
+                                        key_with_id(collection, &collection->metadata.id), false)
+                                  .previous;
+    const bool may_be_packed = previous != NULL ? revision == PACKED_PREVIOUS
+                                                : revision == 0 && packed_exists(collection);
+    if (may_be_packed) revision = 0;
+    write_stored(collection, effect, &revision);
+    if (may_be_packed) mask_subkey(collection);
 }
 
 FLATTEN NOINLINE void collection_subkeys_put(struct collection *collection, struct slice value,

@@ -8,6 +8,7 @@
  * subkeys long before they take effect, so a job that has one waits until the purge is complete. */
 #include "node/engine/cluster_version.h"
 #include "node/types/collection_members.h"
+#include "node/types/packed.h"
 
 #define BOUNDS_MAX 128u /* Each bound adds a search to an access by rank. */
 
@@ -170,7 +171,8 @@ bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t 
     uint64_t inner = 0;
     uint64_t inner_end = 0;
     if (count <= eval->shard->config->range_tombstone_count || is_buffered(eval) ||
-        zset->is_fresh || !cluster_version_use(eval->shard, WIRE_LEVEL_LARGE))
+        zset->is_fresh || packed_exists(zset) ||
+        !cluster_version_use(eval->shard, WIRE_LEVEL_LARGE))
         return false;
     reserve_bounds(zset);
     const struct slice first = member_at(zset, rank, &inner);

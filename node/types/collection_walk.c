@@ -1,6 +1,7 @@
 /* collection_walk.c - reading elements by rank. */
 #include "node/types/blocks.h"
 #include "node/types/collection_members.h"
+#include "node/types/packed.h"
 #include "node/types/type.h"
 #include "storage/base/limits.h"
 
@@ -36,12 +37,22 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
     return walk;
 }
 
+static void decode(struct collection_walk *walk, struct slice key, struct slice value,
+                   struct element *element)
+{
+    struct eval *eval = walk->collection->eval;
+    if (!element_decode(walk->collection->type, key, value, element))
+        task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
+    element->name = collection_buffer_copy(eval, &walk->room, element->name);
+    element->value = collection_buffer_copy(eval, &walk->room, element->value);
+}
+
 /* Copies the element at @key. @listed is its entry from order_list(), or NULL. Returns
  * false if the value cannot be read yet, or on error. */
 static FLATTEN bool copy_element(struct collection_walk *walk, struct slice key,
                                  const struct keydir_entry *listed, struct element *element)
 {
-    const struct collection *collection = walk->collection;
+    struct collection *collection = walk->collection;
     struct eval *eval = collection->eval;
     bool wants_value = type_table[collection->type].has_score
                            ? walk->section == ELEMENT_NAME
@@ -58,18 +69,16 @@ static FLATTEN bool copy_element(struct collection_walk *walk, struct slice key,
     }
     if (wants_value || type_table[collection->type].has_expiry) {
         struct item item = listed != NULL ? collection_listed_item(collection, listed)
-                                          : view_find(eval->shard, collection_space(collection),
-                                                      key, collection_is_applied(collection));
+                                          : packed_item(collection, key);
+        if (item.previous == PACKED_PREVIOUS)
+            key = buf_slice(&eval->shard->element_key); /* It may have moved. */
         if (!item.exists) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         if (wants_value && !item.has_value) eval->task->units -= WORK_UNITS_PER_COLD_VALUE;
         if (wants_value && !eval_any_value(eval, &item, &value)) return false;
         expiry_ms = item.expiry_ms;
     }
-    if (!element_decode(collection->type, key, value, element))
-        task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
+    decode(walk, key, value, element);
     element->expiry_ms = expiry_ms;
-    element->name = collection_buffer_copy(eval, &walk->room, element->name);
-    element->value = collection_buffer_copy(eval, &walk->room, element->value);
     return true;
 }
 
@@ -79,6 +88,42 @@ bool collection_walk_may_prefetch(struct eval *eval)
     if (!eval_wants_more(eval)) return false;
     eval->waits = false; /* So that an error of the next read can be distinguished. */
     return true;
+}
+
+/* Like read_run(), for a collection with keyed blocks. */
+static NOINLINE bool read_packed_run(struct collection_walk *walk)
+{
+    struct packed_entry entries[COLLECTION_RUN_MAX];
+    const struct collection *collection = walk->collection;
+    const uint32_t count = packed_list(walk, entries);
+    uint64_t size = 0;
+    bool is_whole = true;
+    walk->room.used = walk->run_at = walk->run_count = 0;
+    while (walk->run_count < count && size < COLLECTION_RUN_SIZE) {
+        const struct packed_entry *entry =
+            &entries[(walk->flags & WALK_REVERSE) != 0 ? count - 1 - walk->run_count
+                                                       : walk->run_count];
+        const struct slice key = packed_key(collection, walk->section, entry->name);
+
+        /* The name of a long member is in another block, and reading that invalidates the entries. */
+        if (collection->type == KEY_ZSET && long_name_is_subkey(key)) {
+            if (walk->run_count > 0) break;
+            if (copy_element(walk, key, NULL, &walk->run[walk->run_count++])) break;
+            return false;
+        }
+
+        struct element *element = &walk->run[walk->run_count++];
+        if (entry->loose == NULL) {
+            decode(walk, key, entry->value, element);
+        } else if (!copy_element(walk, key, entry->loose, element)) {
+            is_whole = false;
+            if (collection_walk_may_prefetch(collection->eval)) continue;
+            break;
+        }
+        size += element->name.size + element->value.size;
+    }
+    collection->eval->waits = !is_whole;
+    return is_whole;
 }
 
 /* Returns false if values are missing; their disk reads have been requested together. */
@@ -99,6 +144,7 @@ static bool read_run(struct collection_walk *walk)
         collection_tombstones_list(collection, low, count, entries);
     } else if (is_listed) {
         const struct order_range range = collection_subkeys_range(collection, walk->section);
+        if (packed_has_entries(walk->collection, &range)) return read_packed_run(walk);
         if (low + count > order_count(&range)) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         order_list(&range, low, count, entries);
     }
@@ -189,14 +235,14 @@ struct element collection_name_at(struct collection *collection, uint64_t rank)
 }
 
 /* Returns the number of names whose hash is below @cursor. */
-static uint64_t rank_of_cursor(const struct collection *collection, const struct order_range *range,
-                               uint64_t cursor)
+static uint64_t rank_of_cursor(struct collection *collection, uint64_t cursor)
 {
     struct buf *key = &collection->eval->shard->element_key;
-    if (cursor > UINT32_MAX) return order_count(range);
+    if (cursor == 0) return 0;
+    if (cursor > UINT32_MAX) return collection->metadata.count;
     (void)element_prefix(key, &collection->metadata.id, ELEMENT_NAME);
     buf_u32(key, __builtin_bswap32((uint32_t)cursor));
-    return order_rank(range, buf_slice(key));
+    return packed_rank(collection, buf_slice(key));
 }
 
 struct collection_walk *collection_scan(struct collection *collection, uint64_t cursor,
@@ -206,18 +252,15 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
     if (collection_is_small(collection) || collection_is_flat(collection))
         return collection_walk(collection, 0, UINT64_MAX, flags);
     if (collection->metadata.has_tombstones) collection_tombstones_await(collection);
-    const struct order_range range = collection_subkeys_range(collection, ELEMENT_NAME);
-    const uint64_t first = rank_of_cursor(collection, &range, cursor);
-    uint64_t end = order_count(&range);
-    if (count > 0 && count < end - first) {
+    const uint64_t all = packed_count(collection, ELEMENT_NAME);
+    const uint64_t first = rank_of_cursor(collection, cursor);
+    uint64_t end = all;
+    if (count > 0 && first < all && count < all - first) {
         /* Names with the same hash are returned in the same call. */
-        const struct keydir_entry *last = NULL;
-        order_list(&range, first + count - 1, 1, &last);
-        cursor = (uint64_t)__builtin_bswap32(
-                     get_u32(keydir_info(last).key.data + ELEMENT_PREFIX_SIZE)) +
-                 1;
-        end = rank_of_cursor(collection, &range, cursor);
-        if (end < order_count(&range)) *next = cursor;
+        const struct slice last = packed_key_at(collection, ELEMENT_NAME, first + count - 1);
+        cursor = (uint64_t)__builtin_bswap32(get_u32(last.data + ELEMENT_PREFIX_SIZE)) + 1;
+        end = rank_of_cursor(collection, cursor);
+        if (end < all) *next = cursor;
     }
     struct collection_walk *walk = collection_walk(collection, first, end - first, flags);
     walk->section = ELEMENT_NAME;

@@ -1,6 +1,7 @@
 #include "node/types/consistency.h"
 
 #include "storage/format/block.h"
+#include "storage/format/keyed_block.h"
 
 #define DESCENT_STEPS 4u /* One search in the index costs as much as this many masks. */
 #define STEPS_PER_UNIT 2u
@@ -124,6 +125,23 @@ static void subtract_masks(struct counter *counter)
     counter->steps += read_count;
 }
 
+/* Counts the live entries of keyed blocks as subkeys of @section. */
+static void add_keyed_blocks(struct counter *counter, uint8_t section)
+{
+    struct keydir_cursor cursor;
+    const uint64_t first = rank_of(counter, keyed_block_mask_section(section));
+    const uint64_t count = rank_of(counter, keyed_block_mask_section(section) + 1u) - first;
+    if (first - rank_of(counter, keyed_block_section(section)) != count)
+        return; /* Blocks are lost. */
+    for (uint64_t i = 0; i < count; i++) {
+        const struct keydir_entry *mask = i == 0 ? keydir_at(counter->subkeys, first, &cursor)
+                                                 : keydir_next(&cursor);
+        counter->counts->sections[section] += keyed_block_live_count(
+            keydir_info(mask).inline_value);
+    }
+    counter->steps += count;
+}
+
 uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
                            const struct metadata *metadata, struct buf *key,
                            struct consistency_counts *counts)
@@ -135,12 +153,17 @@ uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
     *counts = (struct consistency_counts){.is_garbage = keydir_find(subkeys, mark) != NULL};
     count_sections(&counter, type == KEY_ZSET ? ELEMENT_NAME : section,
                    type == KEY_STREAM ? ELEMENT_OWNED : section);
+
+    /* Commands see blocks only if the marker exists. */
+    const bool has_blocks = keydir_find(subkeys,
+                                        element_prefix(key, &metadata->id, ELEMENT_MASK)) != NULL;
+    for (uint8_t at = keyed_block_first_section(type);
+         has_blocks && keyed_block_is_type(type) && at <= section; at++)
+        add_keyed_blocks(&counter, at);
     counts->live_min = counts->live_max = (int64_t)counts->sections[section];
     if (counts->sections[ELEMENT_NOTES] > 0) count_notes(&counter);
     if (metadata->has_tombstones) subtract_tombstones(&counter);
-    /* Commands see blocks only if the marker exists. */
-    if ((type == KEY_LIST || type == KEY_STREAM) &&
-        keydir_find(subkeys, element_prefix(key, &metadata->id, ELEMENT_MASK)) != NULL) {
+    if (has_blocks && !keyed_block_is_type(type)) {
         add_blocks(&counter);
         subtract_masks(&counter);
     }

@@ -4,6 +4,7 @@
 #include "node/engine/eval_chunks.h"
 #include "node/types/bitmap.h"
 #include "node/types/collection_inner.h"
+#include "node/types/packed.h"
 #include "node/types/string_form.h"
 
 #define SLOTS_MIN 32u /* Enough for all chunks of a HyperLogLog. */
@@ -146,7 +147,8 @@ static void store_chunk(struct collection *chunks, uint64_t number, struct slice
     task_work(chunks->eval, 1);
     const struct slice key = element_key(&shard->element_key, &metadata->id, ELEMENT_POSITION,
                                          number, (struct slice){0});
-    const struct item before = view_find(shard, collection_space(chunks), key, false);
+    struct item before = view_find(shard, collection_space(chunks), key, false);
+    if (!before.exists && packed_exists(chunks)) before = packed_find(chunks);
     metadata->count -= before.exists;
     if (value.size == 0 && metadata->count > 0) {
         if (before.exists) collection_subkeys_delete(chunks, &before.previous);
@@ -327,11 +329,12 @@ static uint64_t skip_hole(const struct string_key *string, uint64_t offset, uint
 {
     const struct metadata *metadata = &string->chunks->metadata;
     const uint64_t chunk_size = metadata->chunk_size;
-    struct item item;
+    uint64_t number = offset / chunk_size;
     task_work(string->eval, 2);
-    const struct eval_chunks view = view_of(string->chunks);
-    const uint64_t number = eval_chunks_seek(&view, offset / chunk_size,
-                                             (end + chunk_size - 1) / chunk_size, &item);
+    for (;; task_await(string->eval)) {
+        const struct eval_chunks view = view_of(string->chunks);
+        if (eval_chunks_seek(&view, &number, (end + chunk_size - 1) / chunk_size)) break;
+    }
     return number * chunk_size > offset ? smaller(number * chunk_size, end) : offset;
 }
 

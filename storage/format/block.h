@@ -31,7 +31,8 @@ struct block_mask {
     uint8_t bits[BLOCK_COUNT_MAX / 8];
 };
 
-/* A decoded block. Zero-initialized. */
+/* A decoded block. Zero-initialized. A keyed block (keyed_block.h) has only a count in its key, and its offsets are
+ * those of the names. */
 struct block {
     struct block_key key;
     struct buf bytes;
@@ -87,6 +88,14 @@ void block_close(struct block *block);
 static inline struct element block_entry(const struct block *block, uint32_t at)
 {
     const uint64_t size = block->key.name_size;
+    if (size == 0) {
+        const uint8_t *name = block->bytes.data + block->offsets[at];
+        const uint32_t name_size = block->bytes.data[2 + at];
+        return (struct element){
+            .name = slice_of(name, name_size),
+            .value = slice_of(name + name_size,
+                              block->offsets[at + 1] - block->offsets[at] - name_size)};
+    }
     return (struct element){.name = slice_of(block->bytes.data + at * size, size),
                             .value = slice_of(block->bytes.data + block->offsets[at],
                                               block->offsets[at + 1] - block->offsets[at])};

@@ -55,6 +55,13 @@ enum element_section {
     ELEMENT_BOUND,
     ELEMENT_INTENT,
     ELEMENT_WIDE_LOCK,
+    /* The blocks and masks of the first three sections (keyed_block.h). */
+    ELEMENT_NAME_BLOCK,
+    ELEMENT_NAME_MASK,
+    ELEMENT_SCORE_BLOCK,
+    ELEMENT_SCORE_MASK,
+    ELEMENT_POSITION_BLOCK,
+    ELEMENT_POSITION_MASK,
 };
 enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_GARBAGE, ELEMENT_TIMER, ELEMENT_PURGE };
 

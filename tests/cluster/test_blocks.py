@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Blocks of list and stream entries, with every feature that reads or moves stored data."""
+"""Blocks of elements, with every feature that reads or moves stored data."""
 
 import os
 import pathlib
@@ -12,6 +12,8 @@ import unittest
 import data
 import golden
 import harness
+import packed
+import typed
 from blocks import COUNT, TINY, VALUES, fill, verify, wait_moved
 from harness import Client, Cluster, Mount, ReplyError, wait_until
 from importing import content, run
@@ -53,6 +55,21 @@ def random_command(rng, values, ids):
         ("XCLAIM", "stream", "g", "d", 0, ids[at], "FORCE", "RETRYCOUNT", 1)])
 
 
+def random_packed_command(rng):
+    names = rng.sample(packed.NAMES, rng.choice((1, 2, 40)))
+    pairs = [(name, rng.randrange(9)) for name in names]
+    return rng.choice([
+        ("HSET", "hash", *(word for pair in pairs for word in pair)), ("HDEL", "hash", *names), ("SADD", "set", *names),
+        ("SREM", "set", *names), ("SPOP", "set", 3), ("ZADD", "zset", *(word for pair in pairs for word in pair[::-1])),
+        ("ZREM", "zset", *names), ("ZREMRANGEBYRANK", "zset", 5, 9), ("APPEND", "string", names[0]),
+        ("SETRANGE", "string", rng.randrange(2000), rng.choice((bytes(700), names[0]))),
+        (rng.choice(("LPUSH", "RPUSH")), "list", names[0]), ("XADD", "stream", "1-*", "f", names[0])])
+
+
+def add_members(client, count):
+    run(client, [("SADD", "members", *range(count)), ("ZADD", "scores", *(at // 2 for at in range(2 * count)))])
+
+
 class BlocksTest(MirrorTest):
     def start(self, **options):
         self.cluster = self.enterContext(Cluster(1, **TINY | options))
@@ -89,6 +106,31 @@ class Following(BlocksTest):
         run(self.theirs, [("PERSIST", key) for key in KEYS])
         self.export.finish()
         self.assert_same(self.ours, self.theirs)
+
+    def test_packing_forwards_nothing_and_changes_of_packed_keys_arrive(self):
+        self.follow(100, **packed.EAGER | {"block_entries": 0})
+        rng, client = random.Random(SEED), self.ours
+        typed.fill(self.node, 0, None, packed.rows)
+        add_members(client, 6000)
+        run(client, [("RPUSH", at, *range(130)) for at in range(80)])
+        self.catch_up(self.export, client, self.theirs)
+        self.theirs.call("WATCH", "hash", "set", "zset", "string", *KEYS)
+        client.call("CONFIG", "SET", "block-entries", 32)
+        packed.wait_packed(self.node, 18_000)
+        self.catch_up(self.export, client, self.theirs)
+        self.assertEqual([], self.theirs.pipeline([("MULTI",), ("EXEC",)])[1])
+
+        # Two deltas, and more rewritten blocks in one batch than a trim would have expanded.
+        bulk = [("SREM", "members", *range(5000)), ("ZREMRANGEBYSCORE", "scores", 9, 5000), *(("LPUSH", at, "x") for at in range(80))]
+        for number in range(200 if harness.LONG else 12):
+            self.export.process.send_signal(signal.SIGSTOP)
+            for commands in (bulk if number == 0 else [], [], []):
+                run(client, [*commands, *(random_packed_command(rng) for _ in range(6)), ("KV.COMPACT",)])
+                wait_until("the keys are packed", lambda: b"aof_rewrite_in_progress:0" in client.call("INFO"), 60)
+            self.export.process.send_signal(signal.SIGCONT)
+            self.catch_up(self.export, client, self.theirs)
+            self.assert_same(client, self.theirs, MARKER)
+        self.export.finish()
 
     def test_random_commands(self):
         self.follow(600)
@@ -138,6 +180,33 @@ class Blocks(BlocksTest):
             node.call("FLUSHALL", timeout=60)
             self.kvctl(other, "import", source)
             verify(node)
+
+    def test_packed_keys_survive_backup_restore_export_and_import(self):
+        client = self.start(**packed.EAGER)
+        add_members(client, 6000)
+        typed.fill(self.node, 0, None, packed.rows)
+        packed.wait_packed(self.node, 13_000)
+        client.call("CONFIG", "SET", "block-entries", 0)
+        typed.fill(self.node, 0, None, packed.changed_rows)
+        client.call("ZREMRANGEBYSCORE", "scores", 9, 5000)
+        unmerged, state = client.call("KV.GET", "scores")[1], content(client)
+        self.kvctl(self.cluster, "check")
+
+        backup, rdb = self.save(), os.path.join(self.cluster.directory, "dump.rdb")
+        self.kvctl(self.cluster, "export", rdb, "--format", "redis")
+        other, node = self.restore(backup, "--rev", unmerged)
+        with node.client(60) as theirs:
+            self.assert_same(state, theirs)
+            for source in ([rdb], [backup], [backup, "--rev", unmerged]):
+                theirs.call("FLUSHALL")
+                self.kvctl(other, "import", *source)
+                self.assert_same(state, theirs)
+
+    def test_u8_a_directory_with_keyed_blocks(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            unpack(os.path.join(FOLDER, "packed.tar.gz"), cluster.nodes[0].data)
+            self.assertEqual({"name", "score", "position"}, set(re.findall(r"section=(\w+)-block", self.dump(cluster))))
+            packed.verify(cluster.nodes[0].start().wait_serving())
 
     def test_a_restore_never_separates_a_block_from_its_deletes(self):
         self.start().call("RPUSH", "list", *range(300))

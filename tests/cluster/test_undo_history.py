@@ -7,6 +7,8 @@ import threading
 from pathlib import Path
 
 import harness
+import packed
+import typed
 from harness import SMALL, Cluster, wait_until
 from importing import REFUSED, USAGE, content, every_encoding, run
 from sharding import PATIENT, ShardedCluster
@@ -186,6 +188,22 @@ class Compaction(UndoTest):
             output = self.kvctl(cluster, "undo", "key", "k", "--yes", code=REFUSED)
             self.assertIn("--source", output)
             self.assertIsNone(client.call("GET", "k"))
+
+
+class Packed(UndoTest):
+    def test_packed_keys_migrate_and_their_changes_are_undone(self):
+        with ShardedCluster(1, shards=3, **PATIENT, **packed.EAGER) as cluster, cluster.nodes[0].client(60) as client:
+            typed.fill(cluster.nodes[0], 0, None, packed.rows)
+            packed.wait_packed(cluster.nodes[0])
+            before = content(client)
+            cluster.wait(cluster.submit("SPLIT", 0, "SHARDS", "0,1,2"))
+            self.assertEqual(before, content(client))
+
+            run(client, [("MULTI",), *(write for write, _, _ in packed.changed_rows(None)), ("EXEC",)])
+            packed.verify(cluster.nodes[0])
+            self.undo(cluster, "commit", self.commit(cluster, "hash"))
+            self.assertEqual(before, content(client))
+            self.kvctl(cluster, "check")
 
 
 if __name__ == "__main__":

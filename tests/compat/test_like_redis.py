@@ -413,6 +413,10 @@ class LikeRedis(unittest.TestCase):
             self.skipTest("runs with --long")
         self.compare(Redis("8.8"), 2, random_types.OF_8, is_split=True)
 
+    def test_packed_collections(self):
+        families = [one for one in random_types.OF_8 if one.fill in ("HSET", "SADD", "ZADD")]
+        self.compare(Redis("8.8"), 10, families, block_entries=8, block_after=0)
+
     def test_lists_and_streams_in_blocks(self):
         for release, families in (("7.4", random_types.OF_7_4), ("8.8", random_types.OF_8)):
             families = [one for one in families if one.fill == "RPUSH" or isinstance(one, random_types.Streams)]

@@ -154,7 +154,8 @@ TEST(blocks, a_consumer_reads_each_block_once)
 {
     begin_with(1024);
     build_blocks(16);
-    const uint64_t block_count = fixture.core->stats.blocks_written;
+    const uint64_t block_count = subkey_count() - 2; /* Without the markers. */
+    fixture.config.block_entry_count = 0;
     drop_caches();
     EXPECT_TEXT(ask("xgroup create x g 0"), "+OK ");
     for (uint32_t i = 0; i < 512; i++) {

@@ -94,6 +94,20 @@ TEST(cluster_version, the_baseline_survives_a_flush_and_a_failover)
     trio_close(&trio);
 }
 
+TEST(cluster_version, packing_waits_for_the_finalized_upgrade)
+{
+    open_upgraded_from(WIRE_LEVEL_CHUNKS);
+    EXPECT_TEXT(ask(0, "EVAL \"for i = 1, 200 do redis.call('sadd', 's', i) end\" 0\r\n"),
+                "$-1\r\n");
+    EXPECT_TEXT(ask(0, "KV.COMPACT\r\n"), "+OK\r\n");
+    trio_run(&trio, 500);
+    EXPECT_EQ(core_of(0)->stats.blocks_written, 0);
+    EXPECT_TEXT(ask(0, "KV.FINALIZE 9\r\n"), ":1\r\n");
+    trio_run(&trio, 500);
+    EXPECT_EQ(core_of(0)->stats.blocks_written, 1);
+    trio_close(&trio);
+}
+
 TEST(cluster_version, queries_and_time_change_nothing)
 {
     open_upgraded_from(WIRE_LEVEL_CHUNKS);

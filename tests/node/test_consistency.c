@@ -256,6 +256,30 @@ TEST(consistency, a_garbage_mark_is_found_and_cannot_harm_the_repaired_collectio
     end_without_garbage();
 }
 
+TEST(consistency, a_lost_mask_or_marker_of_keyed_blocks_is_found_and_repaired)
+{
+    begin();
+    fill(1, 300);
+    build_blocks(3);
+    lose("h", ELEMENT_NAME_MASK, 5, 1);
+    expect_corrupt("its size differs");
+    expect_repair("h", 297, 3);
+    lose("s", ELEMENT_MASK, 0, 1);
+    expect_corrupt("its size differs");
+    expect_repair("s", 300, 0);
+    end_without_garbage();
+}
+
+/* A copy is loose. */
+static void unpack_members(void)
+{
+    fixture.config.block_after_ms = 60000;
+    EXPECT_TEXT(run("for _, key in ipairs({'h', 's', 'z'}) do redis.call('copy', key, 'copy') "
+                    "redis.call('rename', 'copy', key) end return 1"),
+                ":1 ");
+    settle();
+}
+
 TEST(consistency, each_kind_of_lost_subkey_is_found_and_repaired)
 {
     static const struct {
@@ -278,7 +302,9 @@ TEST(consistency, each_kind_of_lost_subkey_is_found_and_repaired)
                  {"x", ELEMENT_CONSUMER, 1, "consumer groups", 265, 0},
                  {"x", ELEMENT_GROUP, 0, "consumer groups", 265, 0}};
     begin_with_all_layouts();
+    unpack_members();
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        if (cases[i].section == ELEMENT_BLOCK) build_blocks(3);
         lose(cases[i].key, cases[i].section, cases[i].rank, 1);
         expect_corrupt(cases[i].reason);
         expect_repair(cases[i].key, cases[i].kept, cases[i].lost);

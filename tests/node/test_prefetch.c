@@ -113,6 +113,29 @@ static void expect_replies(void)
     buf_close(&input);
 }
 
+TEST(prefetch, the_blocks_of_packed_collections_are_read_together)
+{
+    repeat(0, 1024, "HSET h f% ~\n");
+    begin();
+    node.config.block_entry_count = 64;
+    node.config.block_after_ms = 0;
+    fixture_run(&node, 500);
+    EXPECT_EQ(node.core->stats.blocks_written, 16);
+
+    static const char *const cases[][2] = {
+        {"HMGET h", " f%"}, {"", "HEXISTS h f%\n"}, {"HGETALL h", ""}, {"HSET h", " f% v"}};
+    node.config.block_entry_count = 0;
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        fixture_restart(&node);
+        node.disk.cold_percent = 100;
+        add(cases[i][0]);
+        repeat(0, 200, cases[i][1]);
+        add("\n");
+        expect_cost(2, 16);
+    }
+    fixture_close(&node);
+}
+
 /* ---- every row of the command table ----------------------------------------------------------- */
 
 /* For each group, a key with one value and a key with subkeys. */

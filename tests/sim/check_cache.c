@@ -1,3 +1,4 @@
+#include "storage/format/keyed_block.h"
 #include "tests/sim/check_cache_inner.h"
 
 #include "node/engine/batch/places.h"
@@ -69,14 +70,50 @@ static void pad(struct buf *out, uint64_t size)
     while (out->size < size) buf_u8(out, 0);
 }
 
+/* Appends the chunk @subkey at @offset, if it is live in a block. */
+static bool read_packed_chunk(struct shard *shard, const struct eval_chunks *chunks,
+                              struct slice subkey, uint64_t offset, struct buf *out)
+{
+    struct keyed_block_key key;
+    const struct keydir_entry *entry = NULL;
+    const struct order_range masks = order_range(shard, chunks->space, &chunks->metadata->id,
+                                                 ELEMENT_POSITION_MASK, chunks->is_applied);
+    const uint64_t rank = order_rank(&masks,
+                                     keyed_block_key_copy(&key, subkey, ELEMENT_POSITION_MASK));
+    if (rank == order_count(&masks)) return true;
+    order_list(&masks, rank, 1, &entry);
+
+    struct keyed_block_mask mask;
+    struct block block = {0};
+    struct buf stored = {0};
+    uint32_t at = 0;
+    CHECK(keyed_block_mask_decode(
+        view_find(shard, chunks->space, keydir_entry_key(entry), chunks->is_applied).value, &mask));
+    const struct slice block_key = keyed_block_key_copy(&key, keydir_entry_key(entry),
+                                                        ELEMENT_POSITION_BLOCK);
+    const struct item item = view_find(shard, chunks->space, block_key, chunks->is_applied);
+    const bool is_read = read_item(shard, &item, &stored);
+    if (is_read) CHECK(keyed_block_decode(&block, block_key, buf_slice(&stored)));
+    if (is_read && block_find(&block, &mask.removed, keyed_block_name(subkey), &at)) {
+        pad(out, offset);
+        CHECK(append_value(block_entry(&block, at).value, false, out));
+    }
+    block_close(&block);
+    buf_close(&stored);
+    return is_read;
+}
+
 /* @out must be empty. It ends with the last stored chunk. */
-static bool read_chunks(const struct shard *shard, const struct eval_chunks *chunks, uint64_t first,
+static bool read_chunks(struct shard *shard, const struct eval_chunks *chunks, uint64_t first,
                         uint64_t count, struct buf *out)
 {
     uint8_t bytes[STRING_CHUNK_KEY_SIZE];
     for (uint64_t i = 0; i < count; i++) {
         const struct slice key = string_chunk_key(bytes, &chunks->metadata->id, first + i);
         const struct item item = view_find(shard, chunks->space, key, chunks->is_applied);
+        if (!item.exists &&
+            !read_packed_chunk(shard, chunks, key, i * chunks->metadata->chunk_size, out))
+            return false;
         if (!item.exists) continue;
         pad(out, i * chunks->metadata->chunk_size);
         if (!read_item(shard, &item, out)) return false;

@@ -2,6 +2,7 @@
 
 #include "storage/base/check.h"
 #include "storage/format/compress.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/string_chunk.h"
 #include "storage/index/keydir.h"
 
@@ -10,7 +11,7 @@ void check_chunks_note(struct check_chunks *chunks, const struct effect *effect)
     uint8_t offset[8];
     if (chunks->offsets == NULL) chunks->offsets = keydir_create(1);
     if (effect->space != space_of_elements(0) || effect->key.size != STRING_CHUNK_KEY_SIZE ||
-        effect->key.data[ELEMENT_ID_SIZE] != ELEMENT_POSITION)
+        effect->key.data[ELEMENT_ID_SIZE] != ELEMENT_POSITION || keyed_block_is_move(effect))
         return;
     put_u64(offset, chunks->bytes.size);
     buf_sized(&chunks->bytes, check_chunks_value(chunks, effect)); /* A deleted chunk is empty. */

@@ -4,6 +4,7 @@
 
 #include "node/types/type.h"
 #include "storage/format/block.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/long_name.h"
 #include "storage/format/metadata.h"
 #include "storage/format/stream_notes.h"
@@ -187,16 +188,22 @@ static bool are_masks_sound(struct census *census)
            census->counts[ELEMENT_MASK] == census->mask_count + 1;
 }
 
-static bool is_chunk_sound(struct census *census, const struct keydir_entry *entry)
+static bool is_chunk_value_sound(struct census *census, struct slice key, struct slice value)
 {
-    struct slice value;
     uint64_t offset = 0;
-    if (store_value(census->store, entry, &value) != OK) return false;
     census->counts[ELEMENT_POSITION]++;
     for (uint64_t i = 0; i < value.size; i++)
         census->bit_count += (uint64_t)__builtin_popcount(value.data[i]);
-    return string_chunk_offset(&census->metadata, keydir_entry_key(entry), value.size, &offset) &&
+    return string_chunk_offset(&census->metadata, key, value.size, &offset) &&
            (value.size == 0 || value.data[value.size - 1] != 0);
+}
+
+/* A chunk without a revision comes from expand_block(), which has checked it. */
+static bool is_chunk_sound(struct census *census, const struct keydir_entry *entry)
+{
+    struct slice value;
+    return entry->revision == 0 || (store_value(census->store, entry, &value) == OK &&
+                                    is_chunk_value_sound(census, keydir_entry_key(entry), value));
 }
 
 /* Adds the keys of its elements to *@owned. */
@@ -235,6 +242,80 @@ static bool is_subkeys_sound(struct census *census, uint64_t *owned)
                                                   counts[ELEMENT_MASK];
 }
 
+/* Puts the live entries of the keyed block at @entry into @loose, without the values that are not inline. */
+static bool expand_block(struct census *census, const struct keydir_entry *entry,
+                         struct keydir *loose)
+{
+    struct keyed_block_key key;
+    struct keyed_block_mask mask;
+    struct slice value;
+    struct keydir_cursor cursor;
+    const struct slice subkey = keydir_entry_key(entry);
+    const uint8_t section = (uint8_t)(ELEMENT_NAME +
+                                      (subkey.data[ELEMENT_ID_SIZE] - ELEMENT_NAME_BLOCK) / 2);
+    const struct keydir_entry *stored = keydir_find(
+        census->elements, keyed_block_key_copy(&key, subkey, keyed_block_mask_section(section)));
+    if (stored == NULL || !keyed_block_mask_decode(keydir_info(stored).inline_value, &mask) ||
+        store_value(census->store, entry, &value) != OK ||
+        !keyed_block_decode(&census->block, subkey, value) || mask.count != census->block.key.count)
+        return false;
+
+    /* Each entry must be in the block that a lookup finds, and not also loose. */
+    for (uint32_t at = 0; at < mask.count; at++) {
+        const struct element element = block_entry(&census->block, at);
+        if (block_mask_has(&mask.removed, at)) continue;
+        if (keydir_seek(
+                census->elements,
+                keyed_block_key_make(&key, subkey.data, keyed_block_section(section), element.name),
+                &cursor) != entry)
+            return false;
+        const struct slice name = keyed_block_key_in(&key, section);
+        if (keydir_find(loose, name) != NULL ||
+            (census->type == KEY_CHUNKED_STRING &&
+             !is_chunk_value_sound(census, name, element.value)))
+            return false;
+        keydir_put(loose, name, element.value, 0, 0, 0, (struct place){0}, NULL);
+    }
+    return true;
+}
+
+/* Checks the keyed blocks of a collection, and then a copy in which all subkeys are loose. */
+static bool is_keyed_sound(struct census *census, uint64_t *owned)
+{
+    struct keydir *loose = keydir_create(1);
+    struct keydir_cursor cursor;
+    const struct slice id = slice_of(census->metadata.id.bytes, ELEMENT_ID_SIZE);
+    uint64_t block_count = 0;
+    uint64_t mask_count = 0;
+    bool has_marker = false;
+    bool is_valid = true;
+    for (const struct keydir_entry *entry = keydir_seek(census->elements, id, &cursor);
+         entry != NULL && slice_has_prefix(keydir_entry_key(entry), id);
+         entry = keydir_next(&cursor), ++*owned) {
+        const struct keydir_info info = keydir_info(entry);
+        const uint8_t section = info.key.data[ELEMENT_ID_SIZE];
+        if (section == ELEMENT_MASK && info.key.size == ELEMENT_PREFIX_SIZE) {
+            has_marker = true;
+        } else if (!keyed_block_is_section(section)) {
+            keydir_put(loose, info.key, slice_of(info.inline_value.data, info.value_size),
+                       keydir_flags(info.type, info.is_packed), info.revision, info.expiry_ms,
+                       info.place, NULL);
+        } else if ((section - ELEMENT_NAME_BLOCK) % 2 == 1) {
+            mask_count++;
+        } else {
+            block_count++;
+            is_valid &= expand_block(census, entry, loose);
+        }
+    }
+
+    uint64_t loose_count = 0;
+    census->elements = loose;
+    is_valid = is_valid && mask_count == block_count && has_marker == (block_count > 0) &&
+               is_subkeys_sound(census, &loose_count);
+    keydir_destroy(loose);
+    return is_valid;
+}
+
 static bool is_embedded_sound(enum key_type type, struct metadata metadata)
 {
     uint64_t count = 0;
@@ -253,11 +334,12 @@ static bool is_sound(struct sim *sim, struct census *census, struct slice value,
     }
     if (census->type == KEY_CHUNKED_STRING) {
         sim->counts.chunked_strings++;
-        return string_chunk_metadata(value, &census->metadata) && is_subkeys_sound(census, owned) &&
+        return string_chunk_metadata(value, &census->metadata) && is_keyed_sound(census, owned) &&
                census->bit_count == census->metadata.bit_count;
     }
     sim->counts.subkeys++;
-    return is_subkeys_sound(census, owned);
+    return keyed_block_is_type(census->type) ? is_keyed_sound(census, owned)
+                                             : is_subkeys_sound(census, owned);
 }
 
 static void check_database(struct sim *sim, struct store *store, uint32_t database)

@@ -11,6 +11,7 @@
 #define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/commands/script_cache/libraries.h. */
 #define BAD_TRANSACTION "a large transaction is malformed"
 #define BAD_ELEMENT "an element is malformed"
+#define BAD_BLOCK "a block of elements is malformed"
 #define LAYER_COUNT 4u
 #define ELEMENT_SIZE_ASSUMED 256u
 
@@ -233,8 +234,8 @@ static const struct keydir *stored_keys(const struct dataset *dataset, uint16_t 
     return store_spaces(dataset->store)->keydirs[space];
 }
 
-bool dataset_find(struct dataset *dataset, uint16_t space, struct slice key,
-                  struct dataset_item *item)
+static bool find_stored(struct dataset *dataset, uint16_t space, struct slice key,
+                        struct dataset_item *item)
 {
     const struct keydir *stored = stored_keys(dataset, space, key);
     const struct keydir *overlay = dataset->overlay[space];
@@ -255,7 +256,7 @@ static enum err overlay_value(struct dataset *dataset, const struct keydir_entry
     return err;
 }
 
-struct slice dataset_value(struct dataset *dataset, const struct dataset_item *item)
+static struct slice stored_value(struct dataset *dataset, const struct dataset_item *item)
 {
     struct slice value = {0};
     const enum err err = item->is_in_overlay ? overlay_value(dataset, item->entry, &value)
@@ -263,6 +264,94 @@ struct slice dataset_value(struct dataset *dataset, const struct dataset_item *i
     if (!dataset_require(dataset, err == OK, "a value is corrupt or unreadable") || value.size == 0)
         return slice_text("");
     return item->is_in_delta ? slice_of(value.data + 1, value.size - 1) : value;
+}
+
+const struct block *dataset_block(struct dataset *dataset, const struct dataset_item *item)
+{
+    const struct keydir_entry *entry = item->entry;
+    if (dataset->block_entry != entry || dataset->block_revision != entry->revision) {
+        const struct slice value = stored_value(dataset, item);
+        if (!dataset_require(dataset,
+                             keyed_block_decode(&dataset->block, keydir_entry_key(entry), value),
+                             BAD_BLOCK))
+            return NULL;
+        dataset->block_entry = entry;
+        dataset->block_revision = entry->revision;
+    }
+    return dataset->error == NULL ? &dataset->block : NULL;
+}
+
+struct slice dataset_value(struct dataset *dataset, const struct dataset_item *item)
+{
+    if (!item->is_in_block) return stored_value(dataset, item);
+    const struct block *block = dataset_block(dataset, item);
+    return block != NULL ? block_entry(block, item->block_at).value : slice_text("");
+}
+
+/* Finds the keyed block for the stored @mask_key, and its mask as the overlay and @delta (or NULL) leave it. Neither of
+ * them adds a block. False if the block is deleted. */
+static bool open_block(struct dataset *dataset, struct slice mask_key, const uint8_t *delta,
+                       struct dataset_blocks *blocks)
+{
+    struct keyed_block_key key;
+    struct dataset_item mask;
+    const uint8_t section = mask_key.data[ELEMENT_ID_SIZE];
+    if (delta != NULL &&
+        find_stored(dataset, blocks->space,
+                    keyed_block_key_make(&key, delta, section, keyed_block_name(mask_key)),
+                    &mask)) {
+        mask.is_in_delta = true;
+        if (stored_value(dataset, &mask).size == 0) return false;
+    } else if (!find_stored(dataset, blocks->space, mask_key, &mask)) {
+        return false;
+    }
+    if (!find_stored(dataset, blocks->space,
+                     keyed_block_key_copy(&key, mask_key, (uint8_t)(section - 1)), &blocks->item))
+        return false;
+
+    blocks->item.is_in_block = true;
+    return dataset_require(
+        dataset, keyed_block_mask_decode(stored_value(dataset, &mask), &blocks->mask), BAD_BLOCK);
+}
+
+/* Positions @blocks at the first mask that could cover @subkey. */
+static void seek_blocks(const struct dataset *dataset, uint16_t space, struct slice subkey,
+                        struct dataset_blocks *blocks)
+{
+    const struct keydir *stored = stored_keys(dataset, space, subkey);
+    const struct slice probe = keyed_block_key_copy(
+        &blocks->key, subkey, keyed_block_mask_section(subkey.data[ELEMENT_ID_SIZE]));
+    blocks->space = space;
+    blocks->next_mask = stored != NULL ? keydir_seek(stored, probe, &blocks->cursor) : NULL;
+}
+
+/* Whether the next mask belongs to the collection and section at the start of @subkey. */
+static bool has_next_mask(const struct dataset_blocks *blocks, const uint8_t *subkey)
+{
+    if (blocks->next_mask == NULL) return false;
+    const struct slice key = keydir_entry_key(blocks->next_mask);
+    return key.size > ELEMENT_PREFIX_SIZE && memcmp(key.data, subkey, ELEMENT_ID_SIZE) == 0 &&
+           key.data[ELEMENT_ID_SIZE] == keyed_block_mask_section(subkey[ELEMENT_ID_SIZE]);
+}
+
+bool dataset_find(struct dataset *dataset, uint16_t space, struct slice key,
+                  struct dataset_item *item)
+{
+    struct dataset_blocks blocks;
+    if (find_stored(dataset, space, key, item)) return true;
+    if (!space_has_elements(space) || !keyed_block_may_hold(key)) return false;
+    seek_blocks(dataset, space, key, &blocks);
+    if (!has_next_mask(&blocks, key.data) ||
+        !open_block(dataset, keydir_entry_key(blocks.next_mask), NULL, &blocks))
+        return false;
+
+    const struct block *block = dataset_block(dataset, &blocks.item);
+    if (block == NULL ||
+        !block_find(block, &blocks.mask.removed, keyed_block_name(key), &blocks.item.block_at))
+        return false;
+    *item = blocks.item;
+    item->key = key;
+    return true;
 }
 
 bool dataset_record(struct dataset *dataset, const struct dataset_item *item, void *record,
@@ -370,6 +459,9 @@ struct dataset_cursor dataset_subkeys(const struct dataset_collection *collectio
             store_spaces(cursor.dataset->store)->keydirs[space_of_elements(collection->database)];
     seek(&cursor, space_of_elements(collection->database),
          element_id_is_none(&metadata->delta) ? 2 : LAYER_COUNT);
+    if (section <= ELEMENT_POSITION && keyed_block_is_type(collection->type))
+        seek_blocks(cursor.dataset, space_of_elements(collection->database), prefix_of(&cursor, 0),
+                    &cursor.blocks);
     return cursor;
 }
 
@@ -381,7 +473,8 @@ static struct slice suffix_of(const struct dataset_cursor *cursor, const struct 
 
 struct slice dataset_suffix(const struct dataset_cursor *cursor, const struct dataset_item *item)
 {
-    return suffix_of(cursor, item->entry);
+    return slice_of(item->key.data + cursor->subkey_prefix_size,
+                    item->key.size - cursor->subkey_prefix_size);
 }
 
 /* Consumes the smallest key. @found receives its entry in each layer, or NULL. */
@@ -429,13 +522,56 @@ static bool is_under_tombstone(const struct dataset_cursor *cursor, struct slice
     return (keydir_rank(cursor->bounds, buf_slice(key)) - first) % 2 == 1;
 }
 
-bool dataset_next(struct dataset_cursor *cursor, struct dataset_item *item)
+static bool next_loose(struct dataset_cursor *cursor, struct dataset_item *item)
 {
     while (next_item(cursor, item)) {
         if (cursor->bounds != NULL && is_under_tombstone(cursor, item->key)) continue;
         if (cursor->subkey_prefix_size > 0 || !reserved_key(item->key)) return true;
     }
     return false;
+}
+
+/* Finds the next live entry of a keyed block, without consuming it. */
+static bool peek_blocks(struct dataset_cursor *cursor, struct dataset_item *item)
+{
+    struct dataset *dataset = cursor->dataset;
+    struct dataset_blocks *blocks = &cursor->blocks;
+    const uint8_t *prefix = cursor->subkey_prefixes[0];
+    uint32_t *at = &blocks->item.block_at;
+    for (;;) {
+        while (*at < blocks->mask.count && block_mask_has(&blocks->mask.removed, *at)) ++*at;
+        if (*at < blocks->mask.count) break;
+        if (!has_next_mask(blocks, prefix)) return false;
+        if (!open_block(dataset, keydir_entry_key(blocks->next_mask), cursor->subkey_prefixes[1],
+                        blocks))
+            blocks->mask.count = 0;
+        blocks->next_mask = keydir_next(&blocks->cursor);
+    }
+
+    const struct block *block = dataset_block(dataset, &blocks->item);
+    if (block == NULL ||
+        !dataset_require(dataset, block->key.count == blocks->mask.count, BAD_BLOCK))
+        return false;
+    *item = blocks->item;
+    item->key = keyed_block_key_make(&blocks->key, prefix, prefix[ELEMENT_ID_SIZE],
+                                     block_entry(block, *at).name);
+    return true;
+}
+
+bool dataset_next(struct dataset_cursor *cursor, struct dataset_item *item)
+{
+    struct dataset_item *loose = &cursor->loose;
+    if (loose->entry == NULL && !next_loose(cursor, loose)) loose->entry = NULL;
+    if (peek_blocks(cursor, item) &&
+        (loose->entry == NULL ||
+         slice_compare(keyed_block_name(item->key), keyed_block_name(loose->key)) < 0)) {
+        cursor->blocks.item.block_at++;
+        return true;
+    }
+    if (loose->entry == NULL || cursor->dataset->error != NULL) return false;
+    *item = *loose;
+    loose->entry = NULL;
+    return true;
 }
 
 uint64_t dataset_count(struct dataset_cursor cursor)

@@ -10,6 +10,7 @@
 
 #include "node/types/rdb_sparse.h"
 #include "storage/format/block.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/metadata.h"
 #include "storage/store.h"
 
@@ -26,7 +27,7 @@ struct dataset {
     struct keydir *overlay[SPACE_COUNT];
     uint32_t flushed; /* A bit for each database that a committed intent flushes. */
     struct buf unpacked, key;
-    /* The block that entries.h decoded last. A keydir may reuse the address of its entry. */
+    /* The block that was decoded last. A keydir may reuse the address of its entry. */
     struct block block;
     const struct keydir_entry *block_entry;
     uint64_t block_revision;
@@ -46,6 +47,19 @@ struct dataset_item {
     uint64_t expiry_ms; /* Unix time; 0: never. */
     const struct keydir_entry *entry;
     bool is_in_overlay, is_in_delta;
+    bool
+        is_in_block; /* `entry` is a keyed block, and `key` is borrowed from the caller or the cursor. */
+    uint32_t block_at;
+};
+
+/* Iterates over the live entries in the keyed blocks of a section. */
+struct dataset_blocks {
+    uint16_t space;
+    struct keydir_cursor cursor;
+    const struct keydir_entry *next_mask; /* NULL: the end of the keydir. */
+    struct keyed_block_mask mask;
+    struct dataset_item item;   /* The next entry, which may be removed. */
+    struct keyed_block_key key; /* Of the entry that was found last. */
 };
 
 struct dataset_cursor {
@@ -57,6 +71,8 @@ struct dataset_cursor {
     /* The store and the overlay; then both again for a delta. */
     struct keydir_cursor cursors[4];
     const struct keydir_entry *entries[4];
+    struct dataset_blocks blocks;
+    struct dataset_item loose; /* Was read ahead, if it has an entry. */
 };
 
 /* A collection. Embedded elements are borrowed like the result of dataset_value(). */
@@ -98,11 +114,13 @@ static inline bool dataset_has_prefix(struct slice key, struct slice prefix)
 /* Converts a stream's delivery or consumer time to Unix time. */
 int64_t dataset_stream_time(const struct dataset *dataset, int64_t log_ms);
 
-/* Ignores deltas. This and the cursors also return expired items. */
+/* Ignores deltas. This and the cursors also return expired items, and the subkeys in keyed blocks. */
 bool dataset_find(struct dataset *dataset, uint16_t space, struct slice key,
                   struct dataset_item *item);
 /* Borrowed until the next value is read, which a cursor over subkeys may do. Empty after an error. */
 struct slice dataset_value(struct dataset *dataset, const struct dataset_item *item);
+/* Decodes the block @item of either kind. Borrowed like a value; NULL after an error. */
+const struct block *dataset_block(struct dataset *dataset, const struct dataset_item *item);
 /* Copies a value that must have @size bytes. */
 bool dataset_record(struct dataset *dataset, const struct dataset_item *item, void *record,
                     uint64_t size);

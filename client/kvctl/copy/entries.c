@@ -11,19 +11,6 @@ struct slice entries_subkey(struct buf *out, struct slice subkey, struct slice n
     return buf_slice(out);
 }
 
-const struct block *entries_load(struct dataset *dataset, const struct entries_block *block)
-{
-    const struct keydir_entry *entry = block->item.entry;
-    if (dataset->block_entry != entry || dataset->block_revision != entry->revision) {
-        const struct slice value = dataset_value(dataset, &block->item);
-        if (!dataset_require(dataset, block_decode(&dataset->block, &block->key, value), BAD_BLOCK))
-            return NULL;
-        dataset->block_entry = entry;
-        dataset->block_revision = entry->revision;
-    }
-    return dataset->error == NULL ? &dataset->block : NULL;
-}
-
 static bool read_key(struct dataset *dataset, struct slice subkey, struct block_key *key)
 {
     return dataset_require(dataset, block_key_decode(subkey, key), BAD_BLOCK);
@@ -70,7 +57,7 @@ static bool peek_block(struct entries_cursor *cursor, struct element *entry)
 {
     for (; cursor->at < cursor->block.key.count || next_block(cursor); cursor->at++) {
         if (block_mask_has(&cursor->block.mask, cursor->at)) continue;
-        const struct block *contents = entries_load(cursor->blocks.dataset, &cursor->block);
+        const struct block *contents = dataset_block(cursor->blocks.dataset, &cursor->block.item);
         if (contents != NULL) *entry = block_entry(contents, cursor->at);
         return contents != NULL;
     }
@@ -154,7 +141,7 @@ static bool find_in_block(struct dataset *dataset, uint16_t space, struct slice 
     struct entries_block block;
     uint32_t at = 0;
     if (!entries_block_of(dataset, space, subkey, &block)) return false;
-    const struct block *contents = entries_load(dataset, &block);
+    const struct block *contents = dataset_block(dataset, &block.item);
     if (contents == NULL || !block_find(contents, &block.mask, entries_name(subkey), &at))
         return false;
     *value = block_entry(contents, at).value;
@@ -182,7 +169,7 @@ struct slice entries_value(struct dataset *dataset, uint16_t space, struct slice
 static uint32_t count_before(struct dataset *dataset, const struct entries_block *block,
                              struct slice subkey, struct element *last)
 {
-    const struct block *contents = entries_load(dataset, block);
+    const struct block *contents = dataset_block(dataset, &block->item);
     uint32_t count = 0;
     if (contents == NULL) return 0;
     for (uint32_t at = block_rank(contents, entries_name(subkey)); at > 0; at--) {

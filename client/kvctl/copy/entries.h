@@ -38,8 +38,6 @@ static inline struct slice entries_name(struct slice subkey)
 }
 /* Builds the subkey of the entry @name in @out. @subkey is that of its block. */
 struct slice entries_subkey(struct buf *out, struct slice subkey, struct slice name);
-/* NULL after an error. */
-const struct block *entries_load(struct dataset *dataset, const struct entries_block *block);
 
 /* All entries in order. It is an error if their number differs from the metadata. */
 struct entries_cursor entries_all(const struct dataset_collection *collection);

@@ -215,7 +215,7 @@ static void record_entry(struct journal *journal, uint16_t space, struct slice s
 static void expand_block(struct journal *journal, uint16_t space, const struct entries_block *block,
                          const struct block_mask *removed, struct block_record *record)
 {
-    const struct block *contents = entries_load(journal->dataset, block);
+    const struct block *contents = dataset_block(journal->dataset, &block->item);
     for (uint32_t at = 0; contents != NULL && at < block->key.count; at++) {
         if (block_mask_has(&record->mask, at) || (removed != NULL && !block_mask_has(removed, at)))
             continue;
@@ -249,9 +249,12 @@ static void record_block(struct journal *journal, const struct effect *effect)
     } else if (!is_mask) {
         const bool is_intact = !is_known && block_mask_count(&record.mask) == 0;
         record.state = BLOCK_RANGE;
-        if (journal->expanded_count < (is_intact ? EXPANDED_INTACT_MAX : EXPANDED_MAX)) {
+        /* The entries of a block that is rewritten still exist. */
+        if (keyed_block_is_move(effect)) journal->effect_count += block.key.count;
+        if (keyed_block_is_move(effect) ||
+            journal->expanded_count < (is_intact ? EXPANDED_INTACT_MAX : EXPANDED_MAX)) {
             expand_block(journal, effect->space, &block, NULL, &record);
-            journal->expanded_count++;
+            journal->expanded_count += !keyed_block_is_move(effect);
             record.state = BLOCK_IGNORED;
         }
     }
@@ -321,6 +324,10 @@ static void record_subkey(struct journal *journal, const struct effect *effect)
     uint64_t number = 0;
     if (!find_owner(journal->owners[database], effect->key, &key)) return;
     const uint8_t section = effect->key.data[ELEMENT_ID_SIZE];
+    /* The dataset finds a subkey in its keyed block too, and each real change has an effect on the subkey itself. */
+    if (keyed_block_is_section(section) ||
+        (section != ELEMENT_BLOCK && keyed_block_is_move(effect)))
+        return;
     /* These two do not record the key: unless entries only move into a block, the metadata changes too. */
     if (is_entry(effect->key)) {
         record_entry(journal, effect->space, effect->key,

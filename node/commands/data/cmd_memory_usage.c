@@ -4,6 +4,7 @@
 #include "node/engine/order.h"
 #include "node/engine/view.h"
 #include "storage/base/limits.h"
+#include "storage/format/keyed_block.h"
 
 /* A large collection is estimated from runs of adjacent elements, spread evenly over each of its sections. */
 #define RUN_COUNT_MIN 8u
@@ -95,6 +96,10 @@ static bool add_elements(struct estimate *estimate, enum key_type type,
     for (uint8_t section = type == KEY_ZSET ? ELEMENT_NAME : element_section_of(type);
          section <= last; section++) {
         if (!add_section(estimate, &metadata->id, section, total)) return false;
+        if (keyed_block_is_type(type) &&
+            (!add_section(estimate, &metadata->id, keyed_block_section(section), total) ||
+             !add_section(estimate, &metadata->id, keyed_block_mask_section(section), total)))
+            return false;
     }
     if (type == KEY_HASH) return add_section(estimate, &metadata->id, ELEMENT_DUE, total);
     if (metadata->has_tombstones) { /* Deleted members do not count. */

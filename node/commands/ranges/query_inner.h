@@ -42,6 +42,7 @@ struct query_subkeys {
     struct block block;
     struct block_mask mask;
     uint32_t block_at;
+    bool has_counted_blocks;
 };
 
 struct query {

@@ -3,11 +3,13 @@
  *
  * A sorted set with range tombstones has no delta. The second iterator then reads the bounds of the tombstones.
  *
- * The blocks and masks of a list or stream (storage/format/block.h) are read in the same way, at the same revision. */
+ * The blocks and masks (storage/format/block.h, storage/format/keyed_block.h) are read in the same way, at the same
+ * revision. */
 #include "node/commands/ranges/query_inner.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
 #include "node/types/type.h"
+#include "storage/format/keyed_block.h"
 
 /* An iterator over the collection or over its delta. */
 struct side {
@@ -54,28 +56,30 @@ static bool needs_values(const struct query_subkeys *subkeys)
 static struct store_past *open_side(struct query *query, uint32_t at)
 {
     struct query_subkeys *subkeys = &query->subkeys;
-    const uint8_t sections[QUERY_SECTIONS] = {element_section_of(subkeys->to.type), ELEMENT_BLOCK,
-                                              ELEMENT_MASK};
+    const uint8_t loose = element_section_of(subkeys->to.type);
+    const uint8_t blocks = keyed_block_is_type(subkeys->to.type) ? keyed_block_section(loose)
+                                                                 : ELEMENT_BLOCK;
+    const uint8_t sections[QUERY_SECTIONS] = {loose, blocks, (uint8_t)(blocks + 1)};
     const bool is_delta = at % 2 == 1;
-    const bool is_bounds = is_delta && subkeys->metadata.has_tombstones;
+    const bool is_bounds = at == 1 && subkeys->metadata.has_tombstones;
     const struct element_id *id = is_delta && !is_bounds ? &subkeys->metadata.delta
                                                          : &subkeys->metadata.id;
     const uint8_t section = is_bounds ? ELEMENT_BOUND : sections[at / 2];
     return store_past_open(query->core->shard->store, space_of_elements(query->database),
                            subkeys->revision, element_prefix(&subkeys->from[at], id, section),
                            element_prefix(&subkeys->end[at], id, (uint8_t)(section + 1)), false,
-                           !is_bounds && (is_delta || needs_values(subkeys)));
+                           !is_bounds && (at > 0 || needs_values(subkeys)));
 }
 
 bool query_subkeys_open(struct query *query)
 {
     const struct metadata *metadata = &query->subkeys.metadata;
-    const bool has_delta = !element_id_is_none(&metadata->delta) || metadata->has_tombstones;
+    const bool has_delta = !element_id_is_none(&metadata->delta);
     const enum key_type type = query->subkeys.to.type;
-    const uint32_t count = type == KEY_LIST || type == KEY_STREAM ? QUERY_PASTS : 2;
-    query->subkeys.is_deleted = false;
+    query->subkeys.is_deleted = query->subkeys.has_counted_blocks = false;
     block_close(&query->subkeys.block);
-    for (uint32_t at = 0; at < count; at += has_delta ? 1 : 2) {
+    for (uint32_t at = 0; at < QUERY_PASTS; at++) {
+        if (at % 2 == 1 && !has_delta && (at > 1 || !metadata->has_tombstones)) continue;
         query->pasts[at] = open_side(query, at);
         if (query->pasts[at] != NULL) continue;
         query_close_pasts(query);
@@ -108,10 +112,10 @@ static void put_element(struct query *query, struct eval *eval, const struct ele
 
 static bool load_block(struct query_subkeys *subkeys, struct slice subkey, struct slice value)
 {
-    struct block_key key;
+    const enum key_type type = subkeys->to.type;
     subkeys->block_at = 0;
-    return block_key_decode(subkey, &key) && key.name_size == block_name_size(subkeys->to.type) &&
-           block_decode(&subkeys->block, &key, value);
+    return keyed_block_decode(&subkeys->block, subkey, value) &&
+           (keyed_block_is_type(type) || subkeys->block.key.name_size == block_name_size(type));
 }
 
 enum err query_subkeys_put(struct query *query, struct eval *eval, const struct keydir_entry *entry,
@@ -120,15 +124,18 @@ enum err query_subkeys_put(struct query *query, struct eval *eval, const struct 
     const struct keydir_info info = keydir_info(entry);
     struct slice value = {0};
     struct element element;
-    const enum err err = needs_values(&query->subkeys) ? eval_entry_try(eval, entry, &value) : OK;
+    const bool is_block = info.key.data[ELEMENT_ID_SIZE] !=
+                          element_section_of(query->subkeys.to.type);
+    const enum err err = is_block || needs_values(&query->subkeys)
+                             ? eval_entry_try(eval, entry, &value)
+                             : OK;
     if (err != OK) return err;
     const bool in_delta = memcmp(info.key.data, query->subkeys.metadata.id.bytes,
                                  ELEMENT_ID_SIZE) != 0;
     if (in_delta && value.size > 0) value = slice_of(value.data + 1, value.size - 1);
     *budget -= (int64_t)((info.key.size + value.size) / KIB) +
                (info.is_inline ? 0 : QUERY_FAR_UNITS);
-    if (info.key.data[ELEMENT_ID_SIZE] == ELEMENT_BLOCK)
-        return load_block(&query->subkeys, info.key, value) ? OK : ERR_CORRUPT;
+    if (is_block) return load_block(&query->subkeys, info.key, value) ? OK : ERR_CORRUPT;
     if (!element_decode(query->subkeys.to.type, info.key, value, &element)) return ERR_CORRUPT;
     element.expiry_ms = info.expiry_ms;
     put_element(query, eval, &element);
@@ -229,11 +236,28 @@ static void end_blocks(struct query *query, struct section *sections)
     }
 }
 
-static bool read_mask(const struct side *side, bool has_kind, struct block_mask *mask)
+static struct slice mask_value(const struct side *side, bool has_kind)
 {
     const struct slice value = keydir_info(side->entry).inline_value;
-    return value.size > 0 &&
-           block_mask_decode(slice_of(value.data + has_kind, value.size - has_kind), mask);
+    return value.size > 0 ? slice_of(value.data + has_kind, value.size - has_kind) : value;
+}
+
+static bool read_mask(const struct side *side, bool has_kind, struct block_mask *mask)
+{
+    struct slice value = mask_value(side, has_kind);
+    if (value.size == sizeof(struct keyed_block_mask)) value.size = sizeof *mask;
+    return block_mask_decode(value, mask);
+}
+
+/* Passes one mask of a hash. The fields in blocks do not expire. */
+static void count_block(struct query *query, struct section *masks)
+{
+    const struct side *mask = section_peek(masks);
+    query->subkeys.has_counted_blocks = mask == NULL;
+    if (mask == NULL) return;
+    if (is_live(query, masks, mask))
+        query->count += keyed_block_live_count(mask_value(mask, mask == &masks->delta));
+    section_pass(masks);
 }
 
 /* Passes one mask or block. A live block becomes the current one. */
@@ -264,12 +288,23 @@ static enum err next_block(struct query *query, struct eval *eval, struct sectio
 }
 
 /* Passes the next entry of the current block, and sends it if it is live. False if @loose comes first. */
-static bool next_in_block(struct query *query, struct eval *eval, const struct side *loose)
+static bool next_in_block(struct query *query, struct eval *eval, const struct side *loose,
+                          enum err *err)
 {
     struct query_subkeys *subkeys = &query->subkeys;
-    const struct element element = block_entry(&subkeys->block, subkeys->block_at);
+    struct element element = block_entry(&subkeys->block, subkeys->block_at);
     if (loose != NULL && slice_compare(key_suffix(loose), element.name) < 0) return false;
-    if (!block_mask_has(&subkeys->mask, subkeys->block_at++)) put_element(query, eval, &element);
+    if (block_mask_has(&subkeys->mask, subkeys->block_at++)) return true;
+
+    struct keyed_block_key key;
+    const enum key_type type = subkeys->to.type;
+    const struct slice subkey = keyed_block_key_make(&key, subkeys->metadata.id.bytes,
+                                                     element_section_of(type), element.name);
+    if (element_decode(type, subkey, element.value, &element)) {
+        put_element(query, eval, &element);
+    } else {
+        *err = ERR_CORRUPT;
+    }
     return true;
 }
 
@@ -290,9 +325,11 @@ enum query_result query_subkeys_window(struct query *query, struct eval *eval, i
         }
         const bool has_block = query->subkeys.block_at < query->subkeys.block.key.count;
         struct side *loose = section_peek(&sections[QUERY_LOOSE]);
-        if (!has_block && sections[QUERY_BLOCKS].base.past != NULL) {
+        if (!is_sending && !query->subkeys.has_counted_blocks) {
+            count_block(query, &sections[QUERY_MASKS]);
+        } else if (is_sending && !has_block && sections[QUERY_BLOCKS].base.past != NULL) {
             *err = next_block(query, eval, sections, budget);
-        } else if (!has_block || !next_in_block(query, eval, loose)) {
+        } else if (!has_block || !next_in_block(query, eval, loose, err)) {
             if (loose == NULL) return QUERY_DONE;
             *err = merge_next(query, eval, &sections[QUERY_LOOSE], loose, budget);
         }

@@ -1,73 +1,106 @@
 #include "node/engine/batch/block_cache.h"
 
 #include "storage/base/mem.h"
+#include "storage/format/keyed_block.h"
 
-static bool overlaps(const struct block_cache_slot *slot, const struct element_id *id,
-                     struct slice first, struct slice last)
+#define SLOTS_SHARE 3u /* The slots themselves take at most this part of the cache. */
+
+static uint64_t hash_of(uint64_t number)
 {
-    const struct block_key *key = &slot->block.key;
-    /* The first 8 bytes rule out most blocks. */
-    return element_id_equal(&slot->id, id) &&
-           element_number(first.data) <= element_number(key->last) &&
-           element_number(key->first) <= element_number(last.data) &&
-           slice_compare(first, block_last(key)) <= 0 && slice_compare(block_first(key), last) <= 0;
+    return number * UINT64_C(0x9e3779b97f4a7c15) >> 32;
 }
 
-struct block_cache_slot *block_cache_find(struct block_cache *cache, const struct element_id *id,
-                                          struct slice name)
+static struct block_cache_slot **hint_for(const struct block_cache *cache,
+                                          const struct element_id *id)
 {
-    if (cache->recent == NULL || name.size < 8) return NULL;
-    if (overlaps(cache->recent, id, name, name)) return cache->recent;
-    for (uint32_t i = 0; i < BLOCK_CACHE_SLOTS; i++) {
-        if (!overlaps(&cache->slots[i], id, name, name)) continue;
-        cache->slots[i].used = ++cache->clock;
-        return cache->recent = &cache->slots[i];
+    return &cache->hints[hash_of(element_number(id->bytes + 2)) % BLOCK_CACHE_HINTS];
+}
+
+static struct block_cache_slot *first_of(const struct list *slots)
+{
+    return LIST_ITEM(slots->next, struct block_cache_slot, listed);
+}
+
+static const struct block_cache_slot *touch(struct block_cache *cache,
+                                            struct block_cache_slot *slot)
+{
+    list_remove(&slot->listed);
+    list_append(&cache->used, &slot->listed);
+    return *hint_for(cache, &slot->id) = slot;
+}
+
+const struct block_cache_slot *block_cache_find(struct block_cache *cache, uint64_t revision)
+{
+    if (revision == 0) return NULL;
+    HASHTABLE_EACH(struct block_cache_slot, slot, &cache->by_revision, hash_of(revision), link) {
+        if (slot->revision == revision) return touch(cache, slot);
     }
     return NULL;
 }
 
-static void evict(struct block_cache *cache, struct block_cache_slot *slot)
+const struct block_cache_slot *block_cache_guess(const struct block_cache *cache,
+                                                 const struct element_id *id, struct slice name)
 {
+    const struct block_cache_slot *slot = cache->hints != NULL ? *hint_for(cache, id) : NULL;
+    return slot != NULL && element_id_equal(&slot->id, id) && block_covers(&slot->block.key, name)
+               ? slot
+               : NULL;
+}
+
+static void evict_oldest(struct block_cache *cache)
+{
+    struct block_cache_slot *slot = first_of(&cache->used);
+    if (slot->revision != 0) hashtable_remove(&cache->by_revision, &slot->link);
     cache->size -= slot->block.bytes.size;
     block_close(&slot->block);
-    slot->id = (struct element_id){0};
-    slot->used = slot->filled = 0;
+    slot->revision = slot->filled = 0;
+    list_remove(&slot->listed);
+    list_append(&cache->empty, &slot->listed);
 }
 
-/* The slot with the lowest stamp that is at least @used_min. */
-static struct block_cache_slot *oldest(struct block_cache *cache, uint64_t used_min)
+static struct block_cache_slot *empty_slot(struct block_cache *cache, uint64_t size_max)
 {
-    struct block_cache_slot *found = cache->slots;
-    for (uint32_t i = 1; i < BLOCK_CACHE_SLOTS; i++) {
-        if (cache->slots[i].used - used_min < found->used - used_min) found = &cache->slots[i];
-    }
-    return found;
+    const uint64_t slot_size = sizeof(struct block_cache_slot);
+    if (list_empty(&cache->empty) && cache->slot_count * slot_size > size_max / SLOTS_SHARE)
+        evict_oldest(cache);
+    if (!list_empty(&cache->empty)) return first_of(&cache->empty);
+
+    struct block_cache_slot *slot = mem_zero(slot_size);
+    list_init(&slot->listed);
+    list_append(&cache->empty, &slot->listed);
+    cache->slot_count++;
+    cache->size += slot_size;
+    return slot;
 }
 
-struct block_cache_slot *block_cache_add(struct block_cache *cache, const struct element_id *id,
-                                         const struct block_key *key, struct slice value,
-                                         uint64_t size_max)
+const struct block_cache_slot *block_cache_add(struct block_cache *cache, struct slice subkey,
+                                               uint64_t revision, struct slice value,
+                                               uint64_t size_max)
 {
-    if (cache->slots == NULL) cache->slots = mem_zero(BLOCK_CACHE_SLOTS * sizeof *cache->slots);
-    /* A deleted block with the same names would hide the new one. */
-    for (uint32_t i = 0; i < BLOCK_CACHE_SLOTS; i++) {
-        if (overlaps(&cache->slots[i], id, block_first(key), block_last(key)))
-            evict(cache, &cache->slots[i]);
+    if (cache->hints == NULL) {
+        cache->hints = mem_zero(BLOCK_CACHE_HINTS * sizeof(void *));
+        list_init(&cache->used);
+        list_init(&cache->empty);
     }
-    while (cache->size > 0 && cache->size + value.size > size_max) evict(cache, oldest(cache, 1));
-    struct block_cache_slot *slot = oldest(cache, 0);
-    evict(cache, slot);
-    if (!block_decode(&slot->block, key, value)) return NULL;
+    while (!list_empty(&cache->used) && cache->size + value.size > size_max) evict_oldest(cache);
+
+    struct block_cache_slot *slot = empty_slot(cache, size_max);
+    if (!keyed_block_decode(&slot->block, subkey, value)) return NULL;
     cache->size += value.size;
-    slot->id = *id;
-    slot->used = slot->filled = ++cache->clock;
-    return cache->recent = slot;
+    slot->id = element_id_at(subkey.data);
+    slot->revision = revision;
+    slot->filled = ++cache->fill_count;
+    if (revision != 0) hashtable_insert(&cache->by_revision, &slot->link, hash_of(revision));
+    return touch(cache, slot);
 }
 
 void block_cache_close(struct block_cache *cache)
 {
-    for (uint32_t i = 0; cache->slots != NULL && i < BLOCK_CACHE_SLOTS; i++)
-        block_close(&cache->slots[i].block);
-    mem_free(cache->slots);
+    if (cache->hints == NULL) return;
+    while (!list_empty(&cache->used)) evict_oldest(cache);
+    LIST_EACH(struct block_cache_slot, slot, &cache->empty, listed) {
+        mem_free(slot);
+    }
+    mem_free(cache->hints);
     *cache = (struct block_cache){0};
 }

@@ -1,5 +1,6 @@
 #include "node/engine/gc/block_writer.h"
 
+#include "node/engine/gc/packer.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_manager.h"
@@ -18,7 +19,8 @@
 #define BACKOFF_MS 10000u
 #define PRESSURE_MS 1000u
 #define SCAN_PAUSE_MS 2000u /* Between passes over all keys. */
-#define MARGINS_MIN 60u /* With the default options, shorter collections than 4,096 stay loose. */
+#define MARGINS_MIN                                                                                \
+    60u /* With the default options, shorter ones than 4,096 are left to the packer. */
 
 static uint64_t count_min(const struct shard *shard)
 {
@@ -81,7 +83,7 @@ _Noreturn static void wait_for_slice(struct eval *eval)
     task_exit(eval, TASK_WAITS);
 }
 
-static uint64_t batch_of(const struct block_writer *writer, const struct element_id *id)
+uint64_t block_writer_batch_of(const struct block_writer *writer, const struct element_id *id)
 {
     for (uint32_t i = 0; i < writer->id_count; i++) {
         if (element_id_equal(&writer->ids[i], id)) return writer->batch;
@@ -89,14 +91,14 @@ static uint64_t batch_of(const struct block_writer *writer, const struct element
     return 0;
 }
 
-NOINLINE uint64_t block_writer_open(struct eval *eval, struct slice key,
+NOINLINE uint64_t block_writer_open(struct eval *eval, struct slice key, enum key_type type,
                                     const struct metadata *metadata)
 {
     struct block_writer *writer = &eval->shard->block_writer;
     struct write_set *write_set = eval->write_set;
     const uint32_t kind = eval->command->flags & (CMD_WRITE | CMD_FREES | CMD_MOVES | CMD_DELIVERS);
     if (eval->is_local || eval->is_applied) return 0;
-    if (writer->is_pressed && kind == CMD_WRITE &&
+    if (writer->is_pressed && kind == CMD_WRITE && (type == KEY_LIST || type == KEY_STREAM) &&
         metadata->count + eval->count >= count_min(eval->shard)) {
         /* A job never stalls: the writer may be waiting for its keys. */
         if (writer->stalls_pushes && eval->job == NULL && write_set == NULL) wait_for_slice(eval);
@@ -105,7 +107,7 @@ NOINLINE uint64_t block_writer_open(struct eval *eval, struct slice key,
         writer->reported = metadata->id;
         if (eval->shard->config->block_after_ms == 0) writer->next_ms = 0;
     }
-    const uint64_t batch = batch_of(writer, &metadata->id);
+    const uint64_t batch = block_writer_batch_of(writer, &metadata->id);
     if (write_set == NULL) return batch;
     /* A write set does not see the shared batches, which are swapped out. */
     if (batch <= write_set->batches.retired_number) return 0;
@@ -116,6 +118,22 @@ NOINLINE uint64_t block_writer_open(struct eval *eval, struct slice key,
 
 /* ---- a slice --------------------------------------------------------------------------------- */
 
+bool block_writer_is_locked(struct shard *shard, uint32_t database, struct slice key,
+                            const struct metadata *metadata)
+{
+    const struct lock_request request = {
+        .access = LOCK_WRITE, .database = database, .key = key, .metadata = metadata};
+    return lock_check(shard, &request) != 0;
+}
+
+void block_writer_note_change(struct shard *shard, const struct element_id *id)
+{
+    struct block_writer *writer = &shard->block_writer;
+    CHECK(writer->id_count < BLOCK_WRITER_IDS_MAX);
+    writer->ids[writer->id_count++] = *id;
+    writer->batch = shard->batches.open->number;
+}
+
 /* True if the collection needs another visit. */
 static bool visit(struct shard *shard, uint32_t database, struct slice key, int64_t *budget)
 {
@@ -124,9 +142,7 @@ static bool visit(struct shard *shard, uint32_t database, struct slice key, int6
     const enum key_type type = view_subkeys(shard, space_of_keys(database), key, &metadata);
     if ((type != KEY_LIST && type != KEY_STREAM) || metadata.count < count_min(shard)) return false;
     if (!ownership_is_active(shard, database, key)) return false;
-    const struct lock_request request = {
-        .access = LOCK_WRITE, .database = database, .key = key, .metadata = &metadata};
-    if (lock_check(shard, &request) != 0) return true;
+    if (block_writer_is_locked(shard, database, key, &metadata)) return true;
     const struct block_writer_target target = {space_of_elements(database), type, metadata.id};
     const uint32_t before = shard->batches.open->effect_count;
     const int64_t budget_before = *budget;
@@ -141,8 +157,7 @@ static bool visit(struct shard *shard, uint32_t database, struct slice key, int6
             *backoff = (struct block_writer_backoff){metadata.id, now_ms + BACKOFF_MS};
         return has_more;
     }
-    writer->ids[writer->id_count++] = metadata.id;
-    writer->batch = shard->batches.open->number;
+    block_writer_note_change(shard, &metadata.id);
     return true;
 }
 
@@ -193,7 +208,8 @@ static void update_triggers(struct shard *shard, uint64_t now_ms)
     const uint64_t after_ms = shard->config->block_after_ms;
     const bool was_pressed = writer->is_pressed;
     /* A backlog that has caused pressure moves entirely, and so does what its producer keeps adding. */
-    if (writer->is_pressed && writer->id_count > 0) writer->pressed_until_ms = now_ms + PRESSURE_MS;
+    if (writer->is_pressed && writer->has_moved_backlog)
+        writer->pressed_until_ms = now_ms + PRESSURE_MS;
     writer->is_pressed = after_ms == 0 || now_ms < writer->pressed_until_ms ||
                          store_memory(shard->store)->used_size + memory_other_size(shard) >
                              memory_index_limit(shard) / 2;
@@ -227,10 +243,13 @@ NOINLINE void block_writer_turn(struct shard *shard, uint64_t now_ms)
         writer->fetch = NULL;
     }
     update_stall(shard, has_work);
+    writer->has_moved_backlog = writer->id_count > 0;
+    const bool is_packing = packer_turn(shard, is_enabled, now_ms);
     writer->is_active = writer->is_pressed || writer->id_count > 0;
     writer->next_ms = now_ms + REPEAT_MS;
-    if (has_work && writer->is_pressed) writer->next_ms = now_ms + (writer->id_count == 0);
-    writer->has_work = has_work;
+    if ((has_work && writer->is_pressed) || packer_forced_progress(shard) != 0)
+        writer->next_ms = now_ms + (writer->id_count == 0);
+    writer->has_work = has_work || is_packing;
 }
 
 uint64_t block_writer_deadline(const struct shard *shard)
@@ -244,6 +263,7 @@ uint64_t block_writer_deadline(const struct shard *shard)
 void block_writer_close(struct block_writer *writer)
 {
     fetch_end(writer->fetch);
+    packer_destroy(writer->packer);
     keydir_destroy(writer->queue);
     buf_close(&writer->visited);
     buf_close(&writer->key);

@@ -44,29 +44,41 @@ struct effect block_writer_marker(struct buf *key, uint16_t space, const struct 
                            .key = element_prefix(key, id, ELEMENT_MASK)};
 }
 
-/* Appends the value of @entry to build.values. ERR_TOO_BIG: the entry stays loose. */
-static enum err read_value(struct build *build, const struct keydir_entry *entry)
+enum err block_writer_read(struct shard *shard, struct fetch **fetch,
+                           const struct keydir_entry *entry, uint64_t size_max, struct buf *out)
 {
-    struct shard *shard = build->shard;
-    struct fetch **fetch = &shard->block_writer.fetch;
     struct slice value = {0};
-    if (entry->value_size > BLOCK_VALUE_SIZE_MAX) return ERR_TOO_BIG;
-    build->budget -= entry->value_size / 256;
-    enum err err = store_value_now(shard->store, entry, &value);
-    if (err == OK && entry->is_packed) {
-        return compress_raw_size(value) > BLOCK_VALUE_SIZE_MAX
-                   ? ERR_TOO_BIG
-                   : compress_unpack(value, &build->values);
+    if (entry->value_size > size_max) return ERR_TOO_BIG;
+    if (keydir_entry_inline(entry) || !fetch_has(&shard->fetches, *fetch, entry, &value)) {
+        enum err err = store_value_now(shard->store, entry, &value);
+        if (err == OK && entry->is_packed)
+            return compress_raw_size(value) > size_max ? ERR_TOO_BIG : compress_unpack(value, out);
+        if (err == ERR_AGAIN) {
+            const bool is_awaited = shard->block_writer.stalls_pushes;
+            const struct fetch_limits limits = {.value_max = 3 * size_max,
+                                                .kept_max = UINT64_MAX,
+                                                .total_max = UINT64_MAX,
+                                                .flow.is_background = !is_awaited};
+            err = fetch_value(&shard->fetches, fetch, shard->store, entry, limits, &value);
+        }
+        if (err != OK) return err;
     }
-    if (err == ERR_AGAIN) {
-        const struct fetch_limits limits = {
-            .value_max = 3 * BLOCK_VALUE_SIZE_MAX, .kept_max = UINT64_MAX, .total_max = UINT64_MAX};
-        err = fetch_value(&shard->fetches, fetch, shard->store, entry, limits, &value);
-    }
-    if (err != OK) return err;
-    if (value.size > BLOCK_VALUE_SIZE_MAX) return ERR_TOO_BIG;
-    buf_append(&build->values, value.data, value.size);
+    if (value.size > size_max) return ERR_TOO_BIG;
+    buf_append(out, value.data, value.size);
     return OK;
+}
+
+void block_writer_change(struct shard *shard, struct effect effect)
+{
+    struct buf compressed = {0};
+    const uint64_t above = shard->config->compress_above_size;
+    if (above != 0 && effect.value.size > above && effect.value.size > VALUE_INLINE_MAX &&
+        compress_pack(effect.value, &compressed)) {
+        effect.flags |= EFFECT_FLAG_LZ4;
+        effect.value = buf_slice(&compressed);
+    }
+    view_change(shard, effect);
+    buf_close(&compressed);
 }
 
 /* Returns the number of applied loose entries beyond the edge and within the margins, and the *@rank of the nearest. */
@@ -118,7 +130,10 @@ static enum outcome gather(struct build *build)
             return NOTHING;
         if (key.size != ELEMENT_PREFIX_SIZE + block_name_size(build->target->type)) continue;
         if (batches_find(&shard->batches, build->target->space, key).is_in_flight) continue;
-        const enum err err = read_value(build, entry);
+        if (entry->value_size > BLOCK_VALUE_SIZE_MAX) continue;
+        build->budget -= entry->value_size / 256;
+        const enum err err = block_writer_read(shard, &shard->block_writer.fetch, entry,
+                                               BLOCK_VALUE_SIZE_MAX, &build->values);
         if (err == ERR_AGAIN) outcome = WAITS;
         if (err != OK && err != ERR_AGAIN) continue;
         build->entries[build->count++] = entry;
@@ -158,20 +173,14 @@ static void write_block(struct build *build)
     struct shard *shard = build->shard;
     struct block_writer *writer = &shard->block_writer;
     const struct block_writer_target *target = build->target;
-    const uint64_t compress_above = shard->config->compress_above_size;
     if (build->edge.count == 0)
         view_change(shard, block_writer_marker(&writer->key, target->space, &target->id));
     encode(build);
-    build->values.size = 0;
-    const bool is_compressed = compress_above != 0 && build->encoded.size > compress_above &&
-                               compress_pack(buf_slice(&build->encoded), &build->values);
-    view_change(shard,
-                (struct effect){
-                    .kind = EFFECT_PUT,
-                    .flags = is_compressed ? EFFECT_FLAG_LZ4 : 0,
-                    .space = target->space,
-                    .key = block_key_encode(&writer->key, &target->id, ELEMENT_BLOCK, &build->edge),
-                    .value = buf_slice(is_compressed ? &build->values : &build->encoded)});
+    block_writer_change(shard, (struct effect){.kind = EFFECT_PUT,
+                                               .space = target->space,
+                                               .key = block_key_encode(&writer->key, &target->id,
+                                                                       ELEMENT_BLOCK, &build->edge),
+                                               .value = buf_slice(&build->encoded)});
     for (uint32_t i = 0; i < build->count; i++) {
         view_add(shard, &(struct effect){.kind = EFFECT_DELETE,
                                          .flags = EFFECT_FLAG_JOINED,

@@ -10,6 +10,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/counters.h"
 #include "storage/base/limits.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/long_name.h"
 #include "storage/store_value.h"
 
@@ -112,13 +113,17 @@ static bool merge_one(struct gc_slice *work, const struct prefix_scan *delta, st
     gc->key.size = 0;
     buf_append(&gc->key, delta->info.key.data, delta->info.key.size);
     memcpy(gc->key.data, target.data, ELEMENT_ID_SIZE);
-    view_change(shard,
-                (struct effect){.kind = is_put ? EFFECT_PUT : EFFECT_DELETE,
-                                .flags = EFFECT_FLAGS_OF(delta->info.type),
-                                .space = work->space,
-                                .expiry_ms = delta->info.expiry_ms,
-                                .key = buf_slice(&gc->key),
-                                .value = slice_of(value.data + 1, is_put ? value.size - 1 : 0)});
+    const struct effect effect = {
+        .kind = is_put ? EFFECT_PUT : EFFECT_DELETE,
+        .flags = EFFECT_FLAGS_OF(delta->info.type),
+        .space = work->space,
+        .expiry_ms = delta->info.expiry_ms,
+        .previous_revision = view_find(shard, work->space, buf_slice(&gc->key), false).previous,
+        .key = buf_slice(&gc->key),
+        .value = slice_of(value.data + 1, is_put ? value.size - 1 : 0)};
+    /* The delete of a missing name tells an export that the name leaves its block. */
+    if (is_put || effect.previous_revision != 0 || effect.key.data[ELEMENT_ID_SIZE] == ELEMENT_NAME)
+        view_add(shard, &effect);
     delete_applied(work, &delta->info);
     work->is_urgent = true;
     return true;
@@ -130,6 +135,8 @@ static void merge_some(struct gc_slice *work, const struct keydir_info *gc_task,
     bool is_complete = true;
     for (uint64_t done = 0; prefix_scan_next(work, &delta); done += 2) {
         if (done >= effects || !has_budget(work)) return;
+        /* An export looks a name up in its block when the name changes, so the masks come last. */
+        if (!is_complete && keyed_block_is_section(delta.info.key.data[ELEMENT_ID_SIZE])) return;
         is_complete &= merge_one(work, &delta, gc_task->inline_value);
     }
     if (is_complete) delete_applied(work, gc_task);

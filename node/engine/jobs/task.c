@@ -298,7 +298,8 @@ void task_add(struct eval *eval, struct effect effect, bool is_shadow)
         return;
     }
     if (eval->whole == NULL &&
-        (open->effect_count - task->mark.batches.effect_count >= task_effects_max(eval) ||
+        (open->effect_count - task->mark.batches.effect_count >=
+             task_effects_max(eval) + task->mask_count ||
          open->record.size - task->mark.batches.size + size > COMMAND_SIZE_MAX)) {
         CHECK(!task->uses_delta); /* Long work precedes the first visible effect. */
         task_exit(eval, TASK_LARGE);

@@ -26,6 +26,7 @@ struct task {
     uint64_t reply_begin;
     uint64_t deadline_ms;             /* See task_set_timeout(). */
     struct conversion_cost converted; /* Of a job: see conversion_reserve(). */
+    uint32_t mask_count; /* Effects on masks of keyed blocks, which do not make a change large. */
     bool uses_delta;
     bool is_committed; /* Its write set is committed, even if the reply is an error. */
     enum task_end end;

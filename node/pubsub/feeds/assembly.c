@@ -8,6 +8,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/format/compress.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/string_chunk.h"
 #include "storage/store_value.h"
 
@@ -162,11 +163,18 @@ struct run {
     uint64_t number;                  /* Of that chunk; UINT64_MAX: the run has ended. */
 };
 
+/* A block has the number of its last chunk. */
+static uint8_t section_of(const struct assembly *assembly)
+{
+    return assembly->is_in_blocks ? ELEMENT_POSITION_BLOCK : ELEMENT_POSITION;
+}
+
 static void set_entry(const struct assembly *assembly, struct run *run,
                       const struct keydir_entry *entry)
 {
     const struct slice key = entry != NULL ? keydir_info(entry).key : (struct slice){0};
     const bool is_chunk = key.size == STRING_CHUNK_KEY_SIZE &&
+                          key.data[ELEMENT_ID_SIZE] == section_of(assembly) &&
                           memcmp(key.data, assembly->metadata.id.bytes, ELEMENT_ID_SIZE) == 0;
     run->entry = entry;
     run->number = is_chunk ? element_number(key.data + ELEMENT_PREFIX_SIZE) : UINT64_MAX;
@@ -177,6 +185,7 @@ static void open_runs(const struct assembly *assembly, const struct keydir *curr
 {
     uint8_t bytes[STRING_CHUNK_KEY_SIZE];
     const struct slice key = string_chunk_key(bytes, &assembly->metadata.id, assembly->next);
+    bytes[ELEMENT_ID_SIZE] = section_of(assembly);
     runs[0] = (struct run){0};
     runs[1] = (struct run){.is_old = true, .number = UINT64_MAX};
     set_entry(assembly, &runs[0], keydir_seek(current, key, &runs[0].cursor));
@@ -255,31 +264,79 @@ static bool fill_zeros(struct buf *value, uint64_t size, int64_t *budget)
     return value->size == size;
 }
 
-static enum err copy_chunk(struct shard *shard, struct assembly *assembly, const struct run *chunk,
-                           int64_t *budget)
+/* The value already extends to the start of the chunk @number. */
+static enum err put_chunk(struct assembly *assembly, uint64_t number, struct slice bytes)
 {
     const struct metadata *metadata = &assembly->metadata;
-    const uint64_t offset = chunk->number * metadata->chunk_size;
-    struct slice bytes;
-    if (!fill_zeros(&assembly->value, offset, budget)) return ERR_MORE;
-    const enum err err = read_chunk(shard, assembly, chunk->entry, &bytes);
-    if (err != OK) return err;
+    const uint64_t offset = number * metadata->chunk_size;
     if (bytes.size > metadata->chunk_size || bytes.size > metadata->string_size - offset)
         return ERR_CORRUPT;
-
-    assembly->value.size = offset;
-    buf_append(&assembly->value, bytes.data, bytes.size);
+    if (offset + bytes.size > assembly->value.size)
+        (void)buf_extend(&assembly->value, offset + bytes.size - assembly->value.size);
+    if (bytes.size > 0) memcpy(assembly->value.data + offset, bytes.data, bytes.size);
     assembly->chunk_count++;
     assembly->bit_count += bitmap_count(bytes.data, 0, 8 * bytes.size);
-    *budget -= (int64_t)(bytes.size / KIB);
     return OK;
+}
+
+static enum err put_block(struct assembly *assembly, struct slice subkey, struct slice bytes,
+                          const struct keydir_entry *mask_entry)
+{
+    struct block block = {0};
+    struct keyed_block_mask mask;
+    if (!keyed_block_mask_decode(keydir_info(mask_entry).inline_value, &mask) ||
+        !keyed_block_decode(&block, subkey, bytes))
+        return ERR_CORRUPT;
+
+    enum err err = OK;
+    for (uint32_t at = 0; at < block.key.count && err == OK; at++) {
+        const struct element chunk = block_entry(&block, at);
+        if (block_mask_has(&mask.removed, at)) continue;
+        err = chunk.name.size == sizeof(uint64_t)
+                  ? put_chunk(assembly, element_number(chunk.name.data), chunk.value)
+                  : ERR_CORRUPT;
+    }
+    block_close(&block);
+    return err;
+}
+
+/* Copies a loose @chunk, or a block if there is a @mask. */
+static enum err copy_chunk(struct shard *shard, struct assembly *assembly, const struct run *chunk,
+                           const struct keydir_entry *mask, int64_t *budget)
+{
+    struct slice bytes;
+    if (!fill_zeros(&assembly->value, chunk->number * assembly->metadata.chunk_size, budget))
+        return ERR_MORE;
+    const enum err err = read_chunk(shard, assembly, chunk->entry, &bytes);
+    if (err != OK) return err;
+    *budget -= (int64_t)(bytes.size / KIB);
+    return mask != NULL ? put_block(assembly, keydir_entry_key(chunk->entry), bytes, mask)
+                        : put_chunk(assembly, chunk->number, bytes);
+}
+
+/* Finds the mask of @block. It has no entry if all versions are too new. */
+static struct run find_mask(const struct assembly *assembly, const struct keydir *current,
+                            const struct keydir_entry *block)
+{
+    struct keyed_block_key copy;
+    const struct slice key = keyed_block_key_copy(&copy, keydir_entry_key(block),
+                                                  ELEMENT_POSITION_MASK);
+    const struct keydir_entry *entry = assembly->view != NULL
+                                           ? keydir_find(assembly->view->chunks.map, key)
+                                           : NULL;
+    if (entry != NULL && entry->revision <= assembly->revision)
+        return (struct run){.is_old = true, .entry = entry};
+    entry = keydir_find(current, key);
+    return (struct run){.entry = entry != NULL && entry->revision <= assembly->revision ? entry
+                                                                                        : NULL};
 }
 
 /* Continues at the first chunk that may have been missed. */
 static void rewind_to_gap(struct assembly *assembly)
 {
-    if (assembly->chunk_count == assembly->next) return;
+    if (assembly->chunk_count == assembly->next && !assembly->is_in_blocks) return;
     assembly->value.size = assembly->next = assembly->chunk_count = assembly->bit_count = 0;
+    assembly->is_in_blocks = false;
 }
 
 /* Call when the runs have ended, or turn out to be insufficient. */
@@ -303,21 +360,32 @@ static enum err copy_chunks(struct shard *shard, struct assembly *assembly, uint
 {
     struct run runs[RUNS];
     struct run chunk;
-    open_runs(assembly, store_keydir(shard->store, space_of_elements(database)), runs);
+    const struct keydir *current = store_keydir(shard->store, space_of_elements(database));
+    open_runs(assembly, current, runs);
     while (next_chunk(assembly, runs, &chunk)) {
+        struct run mask = {0};
         if (*budget <= 0) return ERR_MORE;
-        if (chunk.entry == NULL && assembly->view == NULL) break;
+        if (assembly->is_in_blocks && chunk.entry != NULL) {
+            mask = find_mask(assembly, current, chunk.entry);
+            if (mask.entry == NULL) chunk.entry = NULL;
+        }
+        if (chunk.entry == NULL && assembly->view == NULL) return finish(assembly, budget);
         if (chunk.entry != NULL) {
-            if (!is_located(assembly, &chunk))
-                return chunk_view_locate(&assembly->view->chunks, chunk.entry, budget);
-            const enum err err = copy_chunk(shard, assembly, &chunk, budget);
+            const struct run *sought = is_located(assembly, &mask) ? &chunk : &mask;
+            if (!is_located(assembly, sought))
+                return chunk_view_locate(&assembly->view->chunks, sought->entry, budget);
+            const enum err err = copy_chunk(shard, assembly, &chunk, mask.entry, budget);
             if (err == ERR_AGAIN) prefetch(shard, assembly, runs, budget);
             if (err != OK) return err;
         }
         assembly->next = chunk.number + 1;
         --*budget;
     }
-    return finish(assembly, budget);
+    if (assembly->is_in_blocks || assembly->chunk_count >= assembly->metadata.count)
+        return finish(assembly, budget);
+    assembly->is_in_blocks = true;
+    assembly->next = 0;
+    return OK;
 }
 
 /* OK: call again unless the assembly is done. */

@@ -42,6 +42,7 @@ struct assembly {
     uint64_t reserved_size;          /* Its part of assemblies.reserved_size. */
     uint64_t next;                   /* The number of the next chunk to look for. */
     uint64_t chunk_count, bit_count; /* Of the chunks before it. */
+    bool is_in_blocks; /* The loose chunks are done, and `next` has restarted for the blocks. */
     struct shared_view *view;
     struct fetch *fetch;
 };

@@ -32,8 +32,10 @@ static void reset(struct chunk_view *view, uint64_t revision)
 /* The elements of lists look the same, and are tracked needlessly. */
 static bool is_tracked(const struct chunk_view *view, uint16_t space, struct slice key)
 {
-    if (space != view->space || key.size != STRING_CHUNK_KEY_SIZE ||
-        key.data[ELEMENT_ID_SIZE] != ELEMENT_POSITION)
+    if (space != view->space || key.size != STRING_CHUNK_KEY_SIZE) return false;
+    const uint8_t section = key.data[ELEMENT_ID_SIZE];
+    if (section != ELEMENT_POSITION && section != ELEMENT_POSITION_BLOCK &&
+        section != ELEMENT_POSITION_MASK)
         return false;
     return !view->is_narrow || memcmp(key.data, view->id.bytes, ELEMENT_ID_SIZE) == 0;
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/engine/eval.h"
+#include "node/engine/gc/packer.h"
 #include "node/engine/shard.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "node/runtime/context.h"
@@ -61,14 +62,15 @@ void cmd_kv_disk(struct eval *eval)
     char amplification[24];
     (void)snprintf(amplification, sizeof amplification, "%" PRIu64 ".%02u", hundredths / 100,
                    (unsigned)(hundredths % 100));
-    resp_put_map(eval->out, 17, eval->protocol);
+    resp_put_map(eval->out, 18, eval->protocol);
     eval_field(eval, "node", core->identity->name);
     eval_field_int(eval, "disk_bytes", store_stats(store).disk_size);
     eval_field_int(eval, "free_bytes", available);
     eval_field_int(eval, "live", compaction.live);
     eval_field_int(eval, "garbage", compaction.garbage);
     eval_field_int(eval, "compacting", compaction.is_running);
-    eval_field_int(eval, "forced", compaction.is_forced);
+    eval_field_int(eval, "forced",
+                   compaction.is_forced || packer_forced_progress(eval->shard) != 0);
     eval_field_int(eval, "jobs", compaction.jobs);
     eval_field_int(eval, "bytes_read", compaction.bytes_read);
     eval_field_int(eval, "bytes_written", compaction.bytes_written);
@@ -84,10 +86,12 @@ void cmd_kv_disk(struct eval *eval)
     listing.is_counting = false;
     store_files(store, list_file, &listing);
     eval_field_int(eval, "history", compaction.history);
+    eval_field_int(eval, "packing", packer_forced_progress(eval->shard));
 }
 
 void cmd_kv_compact(struct eval *eval)
 {
     store_compact(eval->shard->store);
+    if (shard_ready(eval->shard)) packer_force(eval->shard);
     eval_ok(eval);
 }

@@ -120,22 +120,15 @@ static bool is_newer(const struct item *item, uint64_t revision)
     return item->exists && (item->revision == 0 || item->revision > revision);
 }
 
-/* Expiring a field gives its hash a new revision. This tests whether that was the last change of the elements, and
- * whether all remaining fields are as they were at @revision. */
-static bool has_only_lost_fields(struct eval *eval, const struct item *hash, uint64_t revision)
+/* Whether no subkey in @section of the collection @id was written after @revision. */
+static bool is_unchanged(struct eval *eval, const struct element_id *id, uint8_t section,
+                         uint64_t revision)
 {
     const struct keydir_entry *entries[PAGE_COUNT];
-    struct metadata metadata;
-    if (hash->type != KEY_HASH || !hash->has_value || !metadata_decode(hash->value, &metadata) ||
-        metadata.events[0] != EVENT_HEXPIRED || (metadata.flags & METADATA_SUBKEYS) == 0 ||
-        !element_id_is_none(&metadata.delta) || metadata.count > FIELD_COUNT_MAX)
-        return false;
-
     const uint16_t space = space_of_elements(eval->database);
     const bool is_applied = eval->is_local || eval->is_applied ||
                             !batches_may_have(&eval->shard->batches, space);
-    const struct order_range range = order_range(eval->shard, space, &metadata.id, ELEMENT_NAME,
-                                                 is_applied);
+    const struct order_range range = order_range(eval->shard, space, id, section, is_applied);
     const uint64_t end = order_count(&range);
     for (uint64_t first = 0; first < end; first += PAGE_COUNT) {
         const uint32_t count = end - first < PAGE_COUNT ? (uint32_t)(end - first) : PAGE_COUNT;
@@ -149,6 +142,21 @@ static bool has_only_lost_fields(struct eval *eval, const struct item *hash, uin
         }
     }
     return true;
+}
+
+/* Expiring a field gives its hash a new revision. This tests whether that was the last change of the elements, and
+ * whether all remaining fields are as they were at @revision. */
+static bool has_only_lost_fields(struct eval *eval, const struct item *hash, uint64_t revision)
+{
+    struct metadata metadata;
+    if (hash->type != KEY_HASH || !hash->has_value || !metadata_decode(hash->value, &metadata) ||
+        metadata.events[0] != EVENT_HEXPIRED || (metadata.flags & METADATA_SUBKEYS) == 0 ||
+        !element_id_is_none(&metadata.delta) || metadata.count > FIELD_COUNT_MAX)
+        return false;
+
+    /* A newer block may hold a newer field. */
+    return is_unchanged(eval, &metadata.id, ELEMENT_NAME, revision) &&
+           is_unchanged(eval, &metadata.id, ELEMENT_NAME_BLOCK, revision);
 }
 
 void cmd_kv_newer(struct eval *eval)

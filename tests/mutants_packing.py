@@ -1,0 +1,16 @@
+"""Mutants of the packing of idle collections, for tests/mutants.py."""
+
+UNIT = ["test_packing"]
+
+MUTANTS = [
+    ("packing: a write leaves the element live in its block", "node/types/collection_subkeys.c",
+     "if (may_be_packed) mask_subkey(collection);",
+     "if (may_be_packed && effect.kind == EFFECT_DELETE) mask_subkey(collection);", ["sim --mixed"]),
+    ("packing: the marker outlives the last block", "node/types/collection_subkeys.c",
+     "if (count > 1) return;", "if (count > 0) return;", UNIT),
+    ("packing: a rank counts removed entries", "node/types/packed.c",
+     "rank += !block_mask_has(&mask.removed, at);", "rank++;", UNIT),
+    ("packing: a field loses its TTL", "node/engine/gc/packer_plan.c", "entry->has_expiry || ", "", UNIT),
+    ("packing: a collection that was hot is never packed", "node/engine/gc/packer.c",
+     "packer->has_deferred = true;", "", UNIT),
+]
