@@ -133,6 +133,8 @@ static void stall_relay(struct sim *sim, uint32_t shard, enum phase phase)
     sim_run_for(sim, 4 * PROMPT_MS);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "MGET p c"), TWO(2, 2));
     sim_session_close(writer);
+    /* After stalls in quick succession, the node would count as unhealthy and give up its leaderships. */
+    sim_run_for(sim, 3000);
     reset(sim);
 }
 
