@@ -5,7 +5,7 @@ Random seeds rarely meet an expiry while a wide lock is in flight, so those muta
 from mutants_seeds import MIXED as SEEDS
 
 IN_FLIGHT = "        if (lock->batch <= shard->batches.retired_number) continue;\n"
-SWEEP = "        delete_applied(shard, &expired);\n        /* The job's keys"
+SWEEP = "        delete_applied(shard, expired);\n        if (shard->expired_count"
 # expiry_sweep() has just scheduled its next run.
 IS_SWEEPING = "(shard->expiry.sweep_ms == shard->core->now_ms + shard->config->sweep_interval_ms)"
 READS = ["scenarios expired_reads"]
@@ -39,9 +39,9 @@ MUTANTS = [
         SWEEP,
         """        const uint64_t locks_size = shard->intents.wide_in_flight.size;
         shard->intents.wide_in_flight.size = 0;
-        delete_applied(shard, &expired);
+        delete_applied(shard, expired);
         shard->intents.wide_in_flight.size = locks_size;
-        /* The job's keys""",
+        if (shard->expired_count""",
         ["scenarios twopc_expiry.active_expiry_spares_a_key"],
     ),
     (

@@ -8,12 +8,17 @@
 #include "storage/offsets.h"
 
 /* How many expired keys are deleted per batch, and how often: 50,000 per second alongside client commands, which
- * hardly notice; four times as many when the node is idle or expiry falls behind. */
+ * hardly notice; four times as many when the node is idle or expiry falls behind. One more is deleted for each key
+ * with an expiry that clients insert, so they cannot outrun it. */
 #define SWEEP_EFFECTS_GENTLE 500u
 #define SWEEP_REPEAT_GENTLE_MS 10u
 #define SWEEP_EFFECTS_MAX 1000u
 #define SWEEP_REPEAT_MS 5u
-#define SWEEP_SKIPS_MAX 32768u /* Keys skipped per run while a job pauses expiry. */
+#define SWEEP_EFFECTS_URGENT 4096u
+#define SWEEP_REPEAT_URGENT_MS 1u
+#define SWEEP_URGENT_MS 100u       /* For how long expiry_hasten() lasts. */
+#define SWEEP_IN_FLIGHT_MAX 16384u /* No run adds to this many deletions in flight. */
+#define SWEEP_SKIPS_MAX 32768u     /* Locked keys skipped per run. */
 #define SWEEP_LAG_MS 30000u
 #define SWEEP_IDLE_MS 100u /* The node is idle this long after the last command. */
 
@@ -178,32 +183,74 @@ static uint32_t sweep_migrating(struct shard *shard, uint64_t now_ms)
     return others;
 }
 
+/* Adds the keys with an expiry that were inserted since the last run to the debt. */
+static void count_insertions(struct shard *shard)
+{
+    struct expiry *expiry = &shard->expiry;
+    uint64_t count = shard->expired_count;
+    SPACES_EACH(space, swept_spaces(shard))
+        count += keydir_expiring(store_keydir(shard->store, space));
+    /* A deletion in flight counts twice, which a later run corrects. */
+    if (expiry->inserted_count != 0) expiry->debt += (int64_t)(count - expiry->inserted_count);
+    if (expiry->debt < -(int64_t)SWEEP_IN_FLIGHT_MAX) expiry->debt = 0;
+    expiry->inserted_count = count;
+}
+
+/* Deletes up to @max keys from @expired on. False: too many keys are locked or already being deleted. */
+static bool sweep_slice(struct shard *shard, struct expired *expired, uint64_t max)
+{
+    const struct batches *batches = &shard->batches;
+    const bool has_locks = shard->jobs.paused_ms != 0 || shard->jobs.roll_forward != NULL ||
+                           shard->intents.databases != 0;
+    uint32_t skips_left = has_locks ? SWEEP_SKIPS_MAX : SWEEP_IN_FLIGHT_MAX;
+    /* Commands may fill every batch, so a slice has room beyond shard_is_full(). */
+    for (uint64_t count = 0; expired->entry != NULL && count < max; expired_next(shard, expired)) {
+        if (batches_open_size(batches) >= 2 * BATCH_SIZE_SOFT ||
+            batches->open->effect_count >= 2 * SWEEP_EFFECTS_URGENT ||
+            batches->in_flight_size >= 2 * shard->config->max_inflight_size)
+            break;
+        const uint64_t before = shard->expired_count;
+        delete_applied(shard, expired);
+        if (shard->expired_count != before) {
+            count++;
+        } else if (--skips_left == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
-    uint32_t count = 0;
-    uint32_t skips = 0;
     expiry->sweep_ms = now_ms + shard->config->sweep_interval_ms;
     if (!shard_may_delete(shard)) return;
+    count_insertions(shard);
     struct expired expired = expired_first_in(shard, shard->now, sweep_migrating(shard, now_ms));
     const bool is_gentle = sweeps_gently(shard, now_ms);
-    const uint32_t max = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
-    while (expired.entry != NULL && count < max && skips < SWEEP_SKIPS_MAX &&
-           !shard_is_full(shard)) {
-        const uint64_t before = shard->expired_count;
-        delete_applied(shard, &expired);
-        /* The job's keys stay at the front, and must not use up every slice. */
-        const bool is_skipped = (shard->jobs.paused_ms != 0 || shard->jobs.roll_forward != NULL ||
-                                 shard->intents.databases != 0) &&
-                                shard->expired_count == before;
-        skips += is_skipped;
-        count += !is_skipped;
-        expired_next(shard, &expired);
-    }
-    if (expired.entry == NULL) return;
-    expiry->swept_space = expired.space;
-    if (skips == SWEEP_SKIPS_MAX) return;
-    expiry->sweep_ms = now_ms + (is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS);
+    const bool is_urgent = now_ms < expiry->urgent_ms || expiry->debt >= SWEEP_EFFECTS_URGENT;
+    const uint64_t debt = expiry->debt > 0 ? (uint64_t)expiry->debt : 0;
+    const uint64_t usual = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
+
+    const uint64_t before = shard->expired_count;
+    const bool may_continue = sweep_slice(shard, &expired,
+                                          is_urgent ? SWEEP_EFFECTS_URGENT : usual + debt);
+    const uint64_t count = shard->expired_count - before;
+    expiry->debt -= (int64_t)(count < debt && expired.entry != NULL ? count : debt);
+    if (expired.entry != NULL) expiry->swept_space = expired.space;
+
+    if (!may_continue || (expired.entry == NULL && now_ms >= expiry->urgent_ms)) return;
+    uint64_t pause_ms = is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS;
+    if (is_urgent && count > 0 && expired.entry != NULL) pause_ms = SWEEP_REPEAT_URGENT_MS;
+    expiry->sweep_ms = now_ms + pause_ms;
+}
+
+void expiry_hasten(struct shard *shard, uint64_t now_ms)
+{
+    struct expiry *expiry = &shard->expiry;
+    const uint64_t due_ms = now_ms + (now_ms < expiry->urgent_ms ? SWEEP_REPEAT_MS : 0);
+    if (due_ms < expiry->sweep_ms) expiry->sweep_ms = due_ms;
+    expiry->urgent_ms = now_ms + SWEEP_URGENT_MS;
 }
 
 static void log_time(struct shard *shard);
@@ -318,6 +365,7 @@ COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
     shard->expiry.lag.is_possible = shard->expiry.lag.logged_ms != 0 || !shard->expiry.is_logged ||
                                     !clock_is_reported(replica_clock(shard->replica));
     shard->expiry.noted_ms = 0;
+    shard->expiry.inserted_count = 0;
     shard->expiry.sweep_ms = now_ms;
     wall_clock_reset(&shard->expiry.wall_clock, now_ms);
 }

@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 #include "node/engine/clock_lag.h"
+#include "node/engine/memory/reclaim.h"
 #include "node/engine/wall_clock.h"
 
 struct downtime;
@@ -35,6 +36,10 @@ struct expiry {
     struct downtime *downtime;
     struct clock_lag lag;
     struct wall_clock wall_clock;
+    uint64_t inserted_count; /* Keys with an expiry plus those deleted for it, at the last run. */
+    int64_t debt;       /* Insertions of such keys minus deletions, since none was last expired. */
+    uint64_t urgent_ms; /* Until then, active expiry does not pause. */
+    struct reclaim reclaim;
 };
 
 /* Call when this node becomes leader, once the entries of earlier leaders are applied. */
@@ -46,6 +51,8 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
 void expiry_mark(struct shard *shard, bool is_alone);
 /* Leader, after evaluating commands and from expiry.sweep_ms on: deletes expired keys in bounded batches. */
 void expiry_sweep(struct shard *shard, uint64_t now_ms);
+/* Leader: writes may be waiting for the memory of expired keys. */
+void expiry_hasten(struct shard *shard, uint64_t now_ms);
 /* Leader: logs the current time. After the returned batch (0: already now), every key that has expired by now has
  * also expired according to the log, and so has every field, unless it is overdue. Examines at most @keys_max keys. */
 uint64_t expiry_log(struct shard *shard, uint32_t keys_max);

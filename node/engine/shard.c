@@ -142,7 +142,7 @@ static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_no
     /* Before the log: what is in it must be applied by every node. */
     if ((flags & (CMD_FREES | CMD_EXPIRY)) == 0 &&
         store_keys_full(shard->store, memory_keys_limit(shard)) &&
-        !eviction_frees_index(&shard->eviction)) {
+        !eviction_frees_index(&shard->eviction) && !reclaim_frees_index(shard, 0)) {
         shard->oom_count++;
         return "OOM command not allowed when used memory > 'max-index-memory'.";
     }

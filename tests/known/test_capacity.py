@@ -2,12 +2,10 @@
 """Known issues of memory and disk space: needless OOM and NOSPACE errors, and misleading figures."""
 
 import random
-import time
 
 from known import PATIENCE, Case, ask, expected_failure, harness, info
 
 import faultio
-from clockio import Clock
 from harness import wait_until
 from importing import run
 
@@ -62,28 +60,6 @@ class FullDisk(Case):
         wait_until("the disk is full", lambda: "the disk is full" in node.log())
         with expected_failure("NOSPACE"):
             self.assertIsInstance(ask(reader, "EXISTS", *(f"key{n + 1}" for n in range(600))), int)
-
-
-class ExpiredKeys(Case):
-    def test_expired_keys_make_room_for_a_write(self):
-        cluster = self.cluster(start=False)
-        (node,) = cluster.nodes
-        clock = Clock(node)
-        node.environment = clock.environment
-        client = self.connect(cluster.start().nodes[0])
-        deadline = int(time.time()) + 3600
-        for first in range(0, 100_000, 10_000):
-            run(client, (("SET", first + n, 1, "EXAT", deadline) for n in range(10_000)))
-        client.call("CONFIG", "SET", "max-index-memory", "1mb")
-
-        # The server paces these attempts, so that a delay of the test cannot give it time to delete the keys.
-        attempt = ("BLPOP", "pause", "0.02"), ("EXISTS", 0), ("SET", "new", 1)
-        client.send_raw(b"".join(map(client.encode, attempt)) * 500)
-        clock.set_ahead(3600)
-        attempts = ([client.read() for _ in attempt] for _ in range(500))
-        reply = next(str(written) for _, exists, written in attempts if not exists)
-        with expected_failure("OOM"):
-            self.assertEqual(reply, "OK")
 
 
 if __name__ == "__main__":

@@ -54,3 +54,26 @@ TEST(memory, entries_do_not_pile_up_behind_a_followers_disk)
     EXPECT_EQ(sim_leader(sim), leader);
     scenario_end(sim);
 }
+
+TEST(memory, expiry_keeps_pace_with_insertions)
+{
+    static char line[20000];
+    struct sim *sim = scenario_begin(1, 1, 83);
+    struct config *config = &sim->nodes[0].config;
+    config->slice_units = 1 << 20;
+    config->task_effects_max = config->entry_effects_max = 4096;
+    config->sweep_interval_ms = 10;
+    sim_run_for(sim, 200);
+    const uint64_t begin = sim->now;
+    for (uint32_t round = 0; round < 60; round++) {
+        int size = snprintf(line, sizeof line, "MSETEX 500");
+        for (uint32_t i = 0; i < 500; i++)
+            size += snprintf(line + size, 32, " %u v", 500 * round + i);
+        (void)snprintf(line + size, 32, " PX 1");
+        EXPECT_TEXT(sim_ask(sim, 0, 2000, line), ":1\r\n");
+        EXPECT_LT(keydir_count(store_keys(core_store(sim->nodes[0].core))), 10000);
+    }
+    /* That is at least twice the base rate of expiry. */
+    EXPECT_LT(sim->now - begin, 300 * SIM_MS);
+    scenario_end(sim);
+}

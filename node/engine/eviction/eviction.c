@@ -250,18 +250,12 @@ static bool is_overrun(const struct shard *shard, uint32_t at)
            max + (slack > SLACK_SIZE_MIN ? slack : SLACK_SIZE_MIN);
 }
 
-static bool may_grow(const struct command *command)
-{
-    if (command->kind == COMMAND_ORDINARY) return (command->flags & (CMD_FREES | CMD_EXPIRY)) == 0;
-    return command->kind != COMMAND_ACL_CHANGE;
-}
-
 NOINLINE bool eviction_delays(struct shard *shard, const struct session *session,
                               const struct command *command, uint32_t count, uint64_t size)
 {
     struct eviction *eviction = &shard->eviction;
     /* A running job may have locked the only candidates. */
-    if (!may_grow(command) || session->head.task.job != NULL) return false;
+    if (!growth_is_possible(command) || session->head.task.job != NULL) return false;
     /* Blocked pops are served in order, as soon as their element arrives. */
     if (session->head.blocked != NULL && session->head.blocked->has_waited) return false;
     /* Writes that changed nothing have no batch that would retire them. */
@@ -314,7 +308,9 @@ static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
 {
     struct eviction *eviction = &shard->eviction;
     struct eviction_limit *limit = &eviction->limits[at];
-    const uint64_t excess = excess_of(shard, at);
+    uint64_t excess = excess_of(shard, at);
+    /* Expired keys go first. Writes wait for them as they would for eviction. */
+    if (excess > 0) excess = minus(excess, reclaim_for_limit(shard, at));
     uint64_t freed = 0;
     uint32_t rounds = 0;
     /* The first round also samples the databases that had no candidate, in case they have one now. */

@@ -67,6 +67,16 @@ static uint64_t index_growth(const struct write_set *write_set)
     return write_set->growth.index_size > 0 ? (uint64_t)write_set->growth.index_size : 0;
 }
 
+/* Pauses while the deletion of expired data is making room for the write set. */
+static void await_room(const struct write_set *write_set)
+{
+    struct eval *job = write_set->job;
+    /* A prewrite adds a lock for each key. */
+    const uint64_t size = index_growth(write_set) * (exceeds(write_set, INTENT_SIZE_MAX) ? 2 : 1);
+    if (write_set->effect_count == 0 || write_set->growth.data_size <= 0) return;
+    while (reclaim_frees_room(job->shard, job->database, size)) job_pause(job->job, WAIT_APPLY);
+}
+
 /* Checks the growth again, and keeps other writers, also in other shards, from taking that memory during the prewrite,
  * the vote and the roll forward. */
 static void renew_promise(struct write_set *write_set)
@@ -197,6 +207,7 @@ static void put_prewrite(struct write_set *write_set, bool locks_reads)
 void write_set_prepare(struct write_set *write_set)
 {
     select_effects(write_set);
+    await_room(write_set);
     write_set->is_large = exceeds(write_set, COMMAND_SIZE_MAX);
     if (!write_set->is_large) return;
     check_growth(write_set->job, &write_set->growth);
@@ -332,6 +343,7 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
     const uint32_t whole_databases = job_locked_databases(job->job);
     struct intent intent = {.flushed_databases = write_set->flushed};
     select_effects(write_set);
+    await_room(write_set);
     if (write_set->effect_count > 0) check_growth(job, &write_set->growth);
     if (!exceeds(write_set, INTENT_SIZE_MAX) && lock_queue_list(job->job, locks)) {
         intent.locks = buf_slice(locks);

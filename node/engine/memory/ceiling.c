@@ -248,6 +248,22 @@ uint64_t ceiling_note_uncounted(const struct shard *shard, uint64_t size)
     return sum;
 }
 
+void ceiling_note_reclaimable(const struct shard *shard, uint64_t size)
+{
+    struct ceiling *ceiling = ceiling_of(shard->core);
+    if (ceiling != NULL) ceiling->replicas[shard->id].reclaimable_size = size;
+}
+
+uint64_t ceiling_other_reclaimable(const struct shard *shard)
+{
+    const struct ceiling *ceiling = ceiling_of(shard->core);
+    uint64_t sum = 0;
+    for (uint32_t id = 0; ceiling != NULL && shard->is_sharded && id < SHARDS_MAX; id++) {
+        if (id != shard->id) sum += ceiling->replicas[id].reclaimable_size;
+    }
+    return sum;
+}
+
 bool ceiling_holds_back(const struct shard *shard)
 {
     const struct ceiling *ceiling = ceiling_of(shard->core);
@@ -347,6 +363,7 @@ void ceiling_release(struct ceiling *ceiling, uint32_t id)
 {
     ceiling->sizes[id] = 0;
     ceiling->replicas[id].uncounted_size = 0;
+    ceiling->replicas[id].reclaimable_size = 0;
     ceiling->replicas[id].lag_ms = 0;
     ceiling->replicas[id].pause = CEILING_APPLYING;
 }

@@ -34,7 +34,8 @@ enum ceiling_stop {
 struct ceiling_replica {
     /* Written by the replica's core while it runs, and otherwise by core 0. */
     _Atomic uint64_t lag_ms; /* While it catches up: higher if its state is older. Otherwise 0. */
-    _Atomic uint64_t uncounted_size; /* See ceiling_note_uncounted(). */
+    _Atomic uint64_t uncounted_size;   /* See ceiling_note_uncounted(). */
+    _Atomic uint64_t reclaimable_size; /* See ceiling_note_reclaimable(). */
     _Atomic bool is_voter;
     _Atomic uint8_t pause; /* enum ceiling_pause */
     /* Written by whoever stops it. */
@@ -77,6 +78,10 @@ const uint64_t *ceiling_apply_size(const struct shard *shard);
 enum err ceiling_tick(struct shard *shard, char *message);
 /* Reports the @size that this replica's search indexes take beyond what counts. Returns the sum for the node. */
 uint64_t ceiling_note_uncounted(const struct shard *shard, uint64_t size);
+/* Reports the @size of index memory that this replica is about to free (reclaim.h). */
+void ceiling_note_reclaimable(const struct shard *shard, uint64_t size);
+/* The sum of what the node's other replicas have reported. */
+uint64_t ceiling_other_reclaimable(const struct shard *shard);
 /* True if the replica is paused or about to be stopped, so that nobody should count on it. */
 bool ceiling_holds_back(const struct shard *shard);
 /* True if the replica has failed in a way that must not end the process. */

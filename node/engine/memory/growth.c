@@ -48,6 +48,12 @@ static bool is_removal(const struct eval *eval)
     return (command->flags & (CMD_FREES | CMD_MOVES)) != 0 && command->kind == COMMAND_ORDINARY;
 }
 
+bool growth_is_possible(const struct command *command)
+{
+    if (command->kind == COMMAND_ORDINARY) return (command->flags & (CMD_FREES | CMD_EXPIRY)) == 0;
+    return command->kind != COMMAND_ACL_CHANGE;
+}
+
 bool growth_uses_job_credit(const struct eval *eval, int64_t size)
 {
     const struct command *command = eval->command;

@@ -20,6 +20,7 @@
 #define GROWTH_OOM_TEXT "OOM command not allowed when used memory > 'memory-limit'."
 #define GROWTH_KEY_SIZE 48u /* What a key takes in the index besides its bytes. */
 
+struct command;
 struct eval;
 struct shard;
 
@@ -37,6 +38,8 @@ struct growth {
     bool drains_full; /* It removes something from such a database. */
 };
 
+/* False if the write @command never needs room. */
+bool growth_is_possible(const struct command *command);
 /* Call before @effect of @eval is added: always in a write set, and otherwise if shard.measures_growth. */
 void growth_add(struct eval *eval, const struct effect *effect);
 /* Returns the error for a command with @growth, or NULL if it is accepted. */

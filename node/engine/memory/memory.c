@@ -47,7 +47,8 @@ void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
                             memory_other_size(shard) + memory->promised_size +
                             memory->inherited_size;
     memory->own_size_max = UINT64_MAX;
-    memory->watch_size = memory->index_size_max > margin ? memory->index_size_max - margin : 0;
+    const uint64_t limit = memory_index_limit(shard);
+    memory->watch_size = limit > margin ? limit - margin : 0;
 }
 
 void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size)
@@ -286,6 +287,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     /* It has held an assembled string. */
     if (shard->unpacked.capacity > 2 * FETCH_UNPACK_NOW_MAX) buf_close(&shard->unpacked);
     if (store_hint_backlog_size(shard->store) > memory->log_buffer_size) memory->watch_size = 0;
+    reclaim_tick(shard);
     conversion_tick(shard);
     shard_log_index(shard);
     const bool is_tight = index->allocated_size + memory_other_size(shard) >

@@ -346,6 +346,7 @@ static void call(struct eval *eval)
 /* Rolls the command back if it grows the data too much. Tasks and write sets have checked that themselves. */
 static NOINLINE void call_measured(struct eval *eval, uint64_t begin)
 {
+    if (reclaim_defers(eval)) return;
     const struct eval_mark mark = eval_here(eval);
     eval->shard->growth = (struct growth){0};
     call(eval);

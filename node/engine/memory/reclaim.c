@@ -1,0 +1,292 @@
+#include "node/engine/memory/reclaim.h"
+
+#include "node/engine/blocking.h"
+#include "node/engine/locks/lock_manager.h"
+#include "node/engine/memory/budget_size.h"
+#include "node/engine/memory/ceiling.h"
+#include "node/engine/slots/ownership_filter.h"
+#include "node/engine/view.h"
+
+#define STEPS_MAX 1024u /* Of one scan. A key is one step. */
+#define COLLECTION_STEPS 16u
+#define UNLIMITED_SIZE (UINT64_C(1) << 48)
+#define WORTHWHILE_SIZE (64u * KIB) /* Writes wait for this much even if it seems too little. */
+#define STUCK_MS 3000u              /* Nobody waits longer for a deletion without progress. */
+/* Other members report the memory that a shard has freed a little later than this node sees it. */
+#define REPORT_DELAY_MS 200u
+#define NEAR_DIVISOR 4u /* Shards report within this part of the index limit. */
+
+/* The sum of one kind of data in one database. */
+struct scan {
+    struct shard *shard;
+    uint32_t database;
+    struct eviction_cost cost;
+    uint64_t front; /* The revision of the first item. */
+    uint32_t steps;
+};
+
+static uint64_t minus(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+/* ---- measuring ------------------------------------------------------------------------------- */
+
+static void add(struct scan *scan, const struct keydir_entry *first, struct eviction_cost cost)
+{
+    if (scan->front == 0) scan->front = first->revision;
+    scan->cost.size += cost.size;
+    scan->cost.memory += cost.memory;
+}
+
+static bool may_expire(const struct scan *scan, struct slice key, uint64_t expiry_ms)
+{
+    const struct lock_request request = {
+        .access = LOCK_EXPIRE, .database = scan->database, .key = key, .expiry_ms = expiry_ms};
+    if (reserved_key(key) || !ownership_is_active(scan->shard, scan->database, key)) return false;
+    return !scan->shard->was_ready || lock_check(scan->shard, &request) == 0;
+}
+
+static bool has_subkeys(const struct keydir_entry *entry, struct metadata *metadata)
+{
+    const struct item item = view_item(entry);
+    return key_type_is_collection(item.type) && item.has_value &&
+           metadata_decode(item.value, metadata) && (metadata->flags & METADATA_SUBKEYS) != 0;
+}
+
+static void scan_keys(struct scan *scan, const struct keydir *keys)
+{
+    const struct moment now = scan->shard->now;
+    struct keydir_cursor cursor;
+    for (const struct keydir_entry *entry = keydir_expired(keys, now, &cursor);
+         entry != NULL && scan->steps++ < STEPS_MAX;
+         entry = keydir_expired_next(keys, now, &cursor)) {
+        struct metadata metadata;
+        if (!may_expire(scan, keydir_entry_key(entry), keydir_entry_expiry(entry))) continue;
+        const bool is_large = has_subkeys(entry, &metadata);
+        if (is_large) scan->steps += COLLECTION_STEPS;
+        add(scan, entry,
+            budget_key_cost(scan->shard, scan->database, entry, is_large ? &metadata.id : NULL));
+    }
+}
+
+/* The expired fields of a hash are assumed to have its average size. */
+static void add_fields(struct scan *scan, const struct keydir_entry *hash, uint64_t from,
+                       uint64_t to)
+{
+    struct metadata metadata;
+    struct keydir_cursor cursor;
+    if (hash == NULL || !has_subkeys(hash, &metadata) || metadata.count == 0) return;
+    const struct keydir *subkeys = store_keydir(scan->shard->store,
+                                                space_of_elements(scan->database));
+    const struct slice name = {0};
+    struct buf key = {0};
+    const uint64_t first = keydir_rank(subkeys,
+                                       element_key(&key, &metadata.id, ELEMENT_DUE, from, name));
+    const uint64_t end = keydir_rank(subkeys,
+                                     element_key(&key, &metadata.id, ELEMENT_DUE, to + 1, name));
+    buf_close(&key);
+    if (first == end) return;
+
+    const struct eviction_cost all = budget_key_cost(scan->shard, scan->database, hash,
+                                                     &metadata.id);
+    add(scan, keydir_at(subkeys, first, &cursor),
+        (struct eviction_cost){.size = all.size / metadata.count * (end - first),
+                               .memory = all.memory / metadata.count * (end - first)});
+}
+
+/* Scans the timers of one clock, whose expiries run from @from to the present, @to. */
+static void scan_fields(struct scan *scan, const struct keydir *keys, uint64_t from, uint64_t to)
+{
+    struct gc_timer timer = {.due = from};
+    while (scan->steps < STEPS_MAX && gc_timer_next(scan->shard, scan->database, &timer) &&
+           timer.due <= to) {
+        scan->steps += COLLECTION_STEPS;
+        if (may_expire(scan, timer.key, timer.due))
+            add_fields(scan, keydir_find(keys, timer.key), from, to);
+    }
+}
+
+static void scan_garbage(struct scan *scan, const struct keydir *subkeys)
+{
+    static const uint8_t prefix = ELEMENT_GARBAGE;
+    struct keydir_cursor cursor, elements;
+    for (const struct keydir_entry *task = keydir_seek(subkeys, slice_of(&prefix, 1), &cursor);
+         task != NULL && scan->steps < STEPS_MAX; task = keydir_next(&cursor)) {
+        const struct slice key = keydir_entry_key(task);
+        if (key.data[0] != prefix || key.size != 1 + ELEMENT_ID_SIZE) return;
+        const struct element_id id = element_id_at(key.data + 1);
+        scan->steps += COLLECTION_STEPS;
+        if (jobs_shadow(&scan->shard->jobs, &id)) continue;
+
+        /* The elements that one entry has written have distinct revisions, so each slice changes the front. */
+        const struct keydir_entry *first = keydir_seek(subkeys, slice_of(id.bytes, ELEMENT_ID_SIZE),
+                                                       &elements);
+        add(scan, first != NULL ? first : task,
+            budget_key_cost(scan->shard, scan->database, task, &id));
+    }
+}
+
+static struct eviction_cost total_of(const struct scan *scan)
+{
+    if (scan->steps < STEPS_MAX || scan->front == 0) return scan->cost;
+    return (struct eviction_cost){.size = UNLIMITED_SIZE, .memory = UNLIMITED_SIZE};
+}
+
+/* Returns the database's part of reclaim.front. */
+static uint64_t measure_database(struct shard *shard, struct reclaim *reclaim, uint32_t database)
+{
+    struct keydir *const *keydirs = store_spaces(shard->store)->keydirs;
+    const struct keydir *keys = keydirs[space_of_keys(database)];
+    const struct keydir *subkeys = keydirs[space_of_elements(database)];
+    struct scan expired = {.shard = shard, .database = database}, garbage = expired;
+    if (keys != NULL) scan_keys(&expired, keys);
+    if (keys != NULL && subkeys != NULL) {
+        scan_fields(&expired, keys, 0, shard->now.log_ms);
+        scan_fields(&expired, keys, EXPIRY_WALL, EXPIRY_WALL | shard->now.wall_ms);
+        scan_garbage(&garbage, subkeys);
+    }
+    reclaim->expired[database] = total_of(&expired);
+    reclaim->garbage_size += total_of(&garbage).memory;
+    return expired.front + garbage.front;
+}
+
+static struct reclaim *measure(struct shard *shard)
+{
+    struct reclaim *reclaim = &shard->expiry.reclaim;
+    const uint64_t index = store_applied_index(shard->store);
+    if (reclaim->index == index && reclaim->time.log_ms == shard->now.log_ms &&
+        reclaim->time.wall_ms == shard->now.wall_ms)
+        return reclaim;
+    reclaim->index = index;
+    reclaim->time = shard->now;
+    reclaim->garbage_size = 0;
+    uint64_t front = 0;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) front += measure_database(shard, reclaim, i);
+
+    if (front != reclaim->front) reclaim->front_ms = shard->core->now_ms;
+    reclaim->front = front;
+    if (shard->core->now_ms >= reclaim->front_ms + STUCK_MS || !shard_may_delete(shard)) {
+        memset(reclaim->expired, 0, sizeof reclaim->expired);
+        reclaim->garbage_size = 0;
+    }
+    return reclaim;
+}
+
+static struct eviction_cost all_expired(const struct reclaim *reclaim)
+{
+    struct eviction_cost sum = {0};
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        sum.size += reclaim->expired[i].size;
+        sum.memory += reclaim->expired[i].memory;
+    }
+    return sum;
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+static void hasten(struct shard *shard)
+{
+    if (!shard->was_ready) return;
+    expiry_hasten(shard, shard->core->now_ms);
+    shard->gc.next_ms = shard->core->now_ms;
+}
+
+uint64_t reclaim_for_limit(struct shard *shard, uint32_t at)
+{
+    const struct reclaim *reclaim = measure(shard);
+    const struct eviction_cost cost = at < SPACE_DATABASES ? reclaim->expired[at]
+                                                           : all_expired(reclaim);
+    if (cost.memory > 0) hasten(shard);
+    return at == EVICTION_INDEX ? cost.memory + ceiling_other_reclaimable(shard) : cost.size;
+}
+
+/* Returns what must be freed before the index admits @size more bytes. */
+static uint64_t index_excess(const struct shard *shard, uint64_t size)
+{
+    const struct memory *memory = &shard->memory;
+    const uint64_t used = memory_index_size(shard) + memory->inherited_size +
+                          memory->search_reserved_size;
+    const uint64_t excess = minus(used + size + 1, memory->index_size_max);
+    const uint64_t limit = memory_keys_limit(shard);
+    const uint64_t load = store_memory(shard->store)->load;
+    return limit != 0 && load >= limit + excess ? load - limit + 1 : excess;
+}
+
+/* Scattered deletions free memory only with the next defragmentation. */
+static bool awaits_defrag(struct shard *shard, const struct reclaim *reclaim, uint64_t excess)
+{
+    struct memory *memory = &shard->memory;
+    if (reclaim->waited_index == 0 || shard->core->now_ms >= reclaim->waited_ms + STUCK_MS ||
+        memory_own_size(shard) - store_memory(shard->store)->used_size < excess)
+        return false;
+    if (memory->defrag_index >= reclaim->waited_index) return memory->is_defragmenting;
+    memory->defrag_ms = 0;
+    return true;
+}
+
+NOINLINE bool reclaim_frees_index(struct shard *shard, uint64_t size)
+{
+    const uint64_t excess = index_excess(shard, size);
+    if (excess == 0) return false;
+    struct reclaim *reclaim = measure(shard);
+    /* The estimates omit the nodes of trees, search indexes, and the regions that the data keeps allocated. */
+    const uint64_t estimate = reclaim_for_limit(shard, EVICTION_INDEX) + reclaim->garbage_size;
+    if (2 * estimate < excess && estimate < WORTHWHILE_SIZE)
+        return awaits_defrag(shard, reclaim, excess);
+
+    hasten(shard);
+    reclaim->waited_index = reclaim->index;
+    reclaim->waited_ms = shard->core->now_ms;
+    return true;
+}
+
+static bool frees_budget(struct shard *shard, uint32_t at)
+{
+    const struct eviction_limit *limit = &shard->eviction.limits[at];
+    return limit->max != 0 && limit->used > limit->max &&
+           reclaim_for_limit(shard, at) >= limit->used - limit->max;
+}
+
+bool reclaim_frees_room(struct shard *shard, uint8_t database, uint64_t size)
+{
+    const struct eviction *eviction = &shard->eviction;
+    if (eviction_is_full(eviction, database))
+        return frees_budget(shard, database) || frees_budget(shard, EVICTION_CLUSTER);
+    /* Otherwise writes wait for eviction. */
+    return !eviction_frees_index(eviction) && reclaim_frees_index(shard, size);
+}
+
+NOINLINE bool reclaim_defers(struct eval *eval)
+{
+    const struct head *head = &eval->session->head;
+    if ((eval->command->flags & CMD_WRITE) == 0 || !growth_is_possible(eval->command)) return false;
+    /* Blocked pops are served in order, as soon as their element arrives. */
+    if (eval->is_local || (head->blocked != NULL && head->blocked->has_waited)) return false;
+
+    /* A job comes here before each of its slices. */
+    const uint64_t size = head->task.is_long ? eval->shard->memory.reserve_size / 4 : 0;
+    if (!reclaim_frees_room(eval->shard, eval->database, size)) return false;
+    eval_defer(eval, WAIT_EVICTION);
+    return true;
+}
+
+void reclaim_tick(struct shard *shard)
+{
+    struct reclaim *reclaim = &shard->expiry.reclaim;
+    const uint64_t limit = memory_index_limit(shard);
+    uint64_t size = 0;
+    if (!shard->is_sharded) return;
+    if (memory_index_size(shard) > limit - limit / NEAR_DIVISOR &&
+        replica_leader(shard->replica) != 0) {
+        size = all_expired(measure(shard)).memory;
+        size += reclaim->garbage_size;
+    }
+
+    if (size > 0) {
+        hasten(shard);
+        reclaim->reported_ms = shard->core->now_ms;
+    }
+    if (size > 0 || shard->core->now_ms >= reclaim->reported_ms + REPORT_DELAY_MS)
+        ceiling_note_reclaimable(shard, size);
+}
