@@ -51,6 +51,7 @@ enum err replica_create(const struct replica_config *config, struct store *store
 void replica_destroy(struct replica *replica)
 {
     snapshot_send_close(&replica->snapshot_out);
+    resync_close(replica);
     for (uint32_t i = 0; i < PEERS_MAX; i++) replica_backlog_close(&replica->backlogs[i]);
     if (replica->raft.address != NULL) raft_close(&replica->raft, NULL);
     buf_close(&replica->scratch);
@@ -449,6 +450,7 @@ FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
     const bool has_reads = replica->gate.is_in_flight || readgate_wants(&replica->gate);
     if (replica->ended == OK && has_reads) admit_reads(replica);
     if (replica->has_backlogs) replica_backlog_turn(replica);
+    if (replica->resync.transfer_count > 0 && replica->ended == OK) resync_turn(replica);
     snapshot_send(&replica->snapshot_out, store, replica->peers, replica->now_ms);
     if (replica->ended == OK && replica->is_installing) advance_install(replica);
     if (replica->ended == OK) store_flush(store);
@@ -732,6 +734,7 @@ struct replica_stats replica_stats_sum(const struct replica_stats *past,
         .rejected_frames = past->rejected_frames + stats->rejected_frames,
         .read_rounds = past->read_rounds + stats->read_rounds,
         .lease_reads = past->lease_reads + stats->lease_reads,
+        .resync_sent_size = past->resync_sent_size + stats->resync_sent_size,
         .snapshots_sent = past->snapshots_sent + stats->snapshots_sent,
         .snapshots_installed = past->snapshots_installed + stats->snapshots_installed,
         .snapshots_abandoned = past->snapshots_abandoned + stats->snapshots_abandoned,

@@ -183,6 +183,7 @@ bool replica_transferring(const struct replica *replica);
 struct replica_stats {
     uint64_t elections_won, steps_down, entries_submitted, append_sent, append_received,
         rejected_frames;
+    uint64_t resync_sent_size; /* See resync.h. */
     uint64_t read_rounds, lease_reads, snapshots_sent, snapshots_installed, snapshots_abandoned;
     enum err install_refusal;   /* why, the last time: NOSPACE, EXISTS */
     uint64_t snapshots_refused; /* offers of a base for which there is no room */

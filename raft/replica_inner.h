@@ -13,6 +13,7 @@
 
 #include <raft.h>
 
+#include "raft/resync.h"
 #include "raft/guard.h"
 #include "raft/lease.h"
 #include "raft/message.h"
@@ -169,6 +170,7 @@ struct replica {
 
     struct readgate gate;
     struct lease lease;
+    struct resync resync;
     struct snapshot_in snapshot_in;
     struct snapshot_out snapshot_out;
     struct buf *owner; /* of the records in this call, if their memory may be taken; else NULL */

@@ -214,6 +214,9 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
     raft_index match = 0;
     const struct guard_view view = replica_view(replica);
     const bool is_ours = view.is_leader && message->term == view.term;
+    const bool must_resume = is_ours &&
+                             (message->rejected > 0 || replica->resync.transfer_count > 0) &&
+                             resync_receive(replica, from, message);
     if (is_ours && message->rejected > 0) forget_sent(replica, from);
     if (!is_ours || message->rejected == 0 || raft_match_index(&replica->raft, from, &match) != 0) {
         return step_append_result(replica, from, address, message);
@@ -241,7 +244,7 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
                                          message->conflict_term);
     (void)guard_w15_settles(&view, match, message);
     const enum err err = step_append_result(replica, from, address, message);
-    if (err != OK || !is_idle) return err;
+    if (err != OK || !(is_idle || must_resume)) return err;
     return refuse_awaited(replica, peer, address, &original);
 }
 

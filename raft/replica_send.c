@@ -429,6 +429,7 @@ static COLD void send_install(struct replica *replica, struct peer *peer,
     const struct store_base base = store_base(replica->store);
     replica->retained[place_of(replica, peer)].awaited = install->last_index;
     replica->backlogs[place_of(replica, peer)].is_active = false;
+    if (resync_replaces_snapshot(replica, peer)) return;
     /* A newer base exists and the library is told of it at the end of this turn. */
     if (base.index != install->last_index || base.term != install->last_term) return;
     if (!replica_retain_may_offer(replica, peer)) return; /* The library repeats. */

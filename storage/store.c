@@ -46,6 +46,7 @@ static struct store *create(const struct store_config *config)
 {
     struct store *store = mem_zero(sizeof *store);
     store->retained_index = UINT64_MAX;
+    store->resync.saving_min = RESYNC_SAVING_MIN;
     list_init(&store->reads);
     list_init(&store->pasts);
     store->buffer_size = UINT64_MAX;

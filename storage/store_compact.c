@@ -102,6 +102,7 @@ static uint32_t eligible_count(const struct store *store)
            manifest->files[count].last_index < store->log.first_index) {
         const struct log_file *file = &manifest->files[count];
         CHECK(file->last_index <= store->catalog.horizon);
+        if (store->resync.held_index != 0 && file->last_index >= store->resync.held_index) break;
         /* A rewind marker needs the segment that ends at the horizon. A repair matters more. */
         if (file->last_index == store->catalog.horizon && !file->is_table &&
             store->damage.count == 0)
@@ -197,6 +198,7 @@ static void look(struct store *store)
     job->retry_ms = 0;
     store_grace_update(store, job->now_ms);
     store_pins_limit(store);
+    store_resync_update(store);
     if (job->is_forced && seals_pending(store)) return;
     if (store->manifest.file_count < 2) {
         job->is_forced = false; /* The newest one stays as it is. */
@@ -244,7 +246,8 @@ static uint64_t look_due(const struct store *store)
     if (job->looked_count != store->seal.count) return 0;
     const bool must_release = log_nospace(&store->log) &&
                               store->catalog.horizon < store->applied_index;
-    if (job->looked_index != store->applied_index || job->grace.index != 0 || must_release)
+    if (job->looked_index != store->applied_index || job->grace.index != 0 || must_release ||
+        store->resync.held_index != 0)
         return job->looked_ms + COMPACT_LOOK_MS;
     return UINT64_MAX;
 }

@@ -19,7 +19,9 @@
 #include "storage/store_compact.h"
 #include "storage/store_history.h"
 #include "storage/store_past.h"
+#include "storage/store_pins.h"
 #include "storage/store_poll.h"
+#include "storage/store_resync.h"
 #include "storage/store_scrub.h"
 #include "storage/store_space.h"
 #include "storage/store_stream.h"
@@ -74,18 +76,6 @@ struct store_tidy {
     bool is_hint_gone; /* of the file that is being removed */
     uint64_t retired;  /* count of retirements */
     uint32_t chores;   /* files to be trimmed or removed */
-};
-
-/* Manifests whose files somebody reads, oldest first. */
-struct store_pin {
-    uint64_t id;
-    uint64_t retired;    /* count of retirements when it was made */
-    uint32_t number_max; /* Files with higher numbers are not kept. */
-};
-struct store_pins {
-    struct store_pin list[STORE_PINS_MAX];
-    uint32_t count;
-    uint64_t last_id;
 };
 
 /* See store_probe.h. */
@@ -151,7 +141,8 @@ struct store {
     uint64_t tail_misses;
     struct store_changes changes;
     struct store_probe probe;
-    struct list polls;             /* See store_poll.h. */
+    struct list polls; /* See store_poll.h. */
+    struct store_resync resync;
     struct store_stream unapplied; /* Reads the entries for store_apply_some(). */
     struct store_preload preload;
     struct value_cache cache;
@@ -230,12 +221,6 @@ void store_file_retire(struct store *store, struct file_info *file);
 #define STORE_FREE_SHARE 4u
 bool store_is_space_low(const struct store *store);
 
-/* ---- store_pins.c -------------------------------------------------------------------------------- */
-
-bool store_file_pinned(const struct store *store, const struct file_info *file);
-/* Lets go of the oldest pins while they keep too much. */
-void store_pins_limit(struct store *store);
-
 /* ---- store_tidy.c -------------------------------------------------------------------------------- */
 
 void store_tidy_turn(struct store *store);
@@ -255,6 +240,8 @@ void store_seal_settle(struct store *store);
 /* Returns the number of the oldest sealed segment whose entries stay readable, or UINT32_MAX. The window covers the
  * newest segments with `retention` bytes of records in total, or as many as fit on the disk with their padding. */
 uint32_t store_seal_window(struct store *store);
+/* Returns the bytes of the records in a sealed segment, without padding. */
+uint64_t store_seal_records_size(struct store *store, const struct log_file *file);
 /* Queries the free disk space that is available for padding. */
 void store_seal_measure(struct store *store);
 

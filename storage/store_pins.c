@@ -1,4 +1,6 @@
 /* Pins, which delay the deletion of files that compaction has replaced (store_space.h). */
+#include "storage/store_pins.h"
+
 #include "storage/store_inner.h"
 #include "storage/store_space.h"
 

@@ -182,15 +182,19 @@ static uint64_t padded_size(const struct store *store)
     return store->config.padded_size > 0 ? store->config.padded_size : WINDOW_PADDED_SIZE;
 }
 
-/* What a sealed segment counts for: its records, without the zeros with which each sync filled its last block. The sum
- * of the effects is known from the hint, so a start has it before it reads the log. */
-static uint64_t counted_size(struct store *store, const struct log_file *file)
+/* The sum of the effects is known from the hint, so a start has it before it reads the log. */
+uint64_t store_seal_records_size(struct store *store, const struct log_file *file)
 {
     const struct file_info *shelved = file_catalog_find(&store->catalog, file->number);
     CHECK(shelved != NULL);
     const uint64_t entries = file->last_index + 1 - file->first_index;
-    const uint64_t records = shelved->told +
-                             entries * (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE);
+    return shelved->told + entries * (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE);
+}
+
+/* What a sealed segment counts for: its records, without the zeros with which each sync filled its last block. */
+static uint64_t counted_size(struct store *store, const struct log_file *file)
+{
+    const uint64_t records = store_seal_records_size(store, file);
     const uint64_t size = larger(records,
                                  larger(file->used / WINDOW_PADDED_SHARE, padded_size(store)));
     return size < file->used ? size : file->used;

@@ -96,7 +96,7 @@ static const char *const file_numbers[] = {"number", "size",  "used", "hint",   
 static const char *const node_numbers[] = {
     "disk_bytes",    "free_bytes",   "live",       "garbage",       "compacting",
     "forced",        "jobs",         "bytes_read", "bytes_written", "bytes_freed",
-    "total_written", "user_written", "flush_held", "history"};
+    "total_written", "user_written", "flush_held", "history",       "resync_held"};
 
 static void put_disk_json(const struct ctl *ctl, const char *name, const struct kv_reply *disk)
 {
@@ -195,6 +195,11 @@ static void put_disk_text(const struct ctl *ctl, const char *name, const struct 
         (void)printf(
             "%s is kept for flush-grace, to undo a recent flush; `kvctl compact` discards it\n",
             ctl_size_text(ctl_field_number(disk, "flush_held"), size[0]));
+    }
+    if (ctl_field_number(disk, "resync_held") > 0) {
+        (void)printf(
+            "%s is kept for a member that is down or behind; `kvctl compact` discards it\n",
+            ctl_size_text(ctl_field_number(disk, "resync_held"), size[0]));
     }
     if (ctl_field_number(disk, "history") > 0) {
         (void)printf("%s of replaced values is kept for feeds, history and undo; a lower retention "

@@ -641,8 +641,12 @@ static const struct metric raft[] = {
              .help = "Snapshots that this leader offered to lagging nodes.")},
     {COUNTER(.info = "raft_snapshots_installed", .metric = "snapshots_installed_total",
              RAFT(snapshots_installed), .help = "Snapshots that this node installed.",
-             .act = "If it increases, this node is too slow or missed more than `retention` "
-                    "bytes of log while offline")},
+             .act = "If it increases, this node is too slow or missed more writes than the "
+                    "others could keep")},
+    {COUNTER(.info = "raft_resync_sent_bytes", .metric = "resync_sent_bytes_total", BYTES,
+             RAFT(resync_sent_size),
+             .help = "Log bytes sent instead of a snapshot to nodes that missed more than "
+                     "`retention`.")},
     {COUNTER(.info = "raft_snapshots_abandoned", .metric = "snapshots_abandoned_total",
              RAFT(snapshots_abandoned), .help = "Incoming snapshot transfers that were aborted.")},
     {COUNTER(.metric = "snapshots_refused_total", RAFT(snapshots_refused),

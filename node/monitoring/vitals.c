@@ -11,6 +11,7 @@
 #include "node/replication/membership/conf_change.h"
 #include "node/runtime/context.h"
 #include "storage/base/mem.h"
+#include "storage/store_resync.h"
 
 #define HISTORY_RETRY_MS 5000u
 /* An idle shard other than shard 0 postpones each report by this much, because it wakes every replica. */
@@ -240,6 +241,24 @@ static void find_least_memory(struct core *core)
     core->shard->memory.conversions.disk_free_size = least_disk_space(core);
 }
 
+/* A member that is down keeps its last report, which tells what it has missed. */
+static void report_progress(struct core *core)
+{
+    uint64_t indexes[PEERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct vitals_member *member = &core->vitals->members[i];
+        const struct vitals_numbers *numbers = &member->report.numbers;
+        /* Release 0.5 reports only what it has applied, which is less after a restart. */
+        const uint64_t index = numbers->persisted != VITALS_UNKNOWN ? numbers->persisted
+                                                                    : numbers->applied;
+        if (member->id == 0) continue;
+        indexes[count++] = member->heard_ms != 0 && index != VITALS_UNKNOWN ? index
+                                                                            : RESYNC_UNKNOWN;
+    }
+    store_resync_set_members(core->shard->store, indexes, count);
+}
+
 /* Leaders on other nodes need the size of this node's other shards more often as the node fills up. */
 static bool sample_other_shards(struct core *core, bool is_due)
 {
@@ -277,6 +296,7 @@ void vitals_tick(struct core *core)
     history_advance(core->history, core->now_ms);
     vitals_watch(core);
     find_least_memory(core);
+    if (core->shard->store != NULL) report_progress(core);
     if (is_due) {
         vitals->sample_ms = core->now_ms + VITALS_EVERY_MS;
         vitals_sample(core);

@@ -51,6 +51,7 @@ struct vitals_numbers {
     uint64_t spare_file_count; /* for further replicas */
     uint64_t search;           /* enum peer_search, of the replica that sends these vitals */
     uint64_t is_complete;      /* readiness_is_complete() */
+    uint64_t persisted;        /* the last durable entry of the member's log */
 };
 
 /* A member's latest report. Texts are not sanitized and may contain any byte except zero. */

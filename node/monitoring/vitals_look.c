@@ -141,13 +141,14 @@ static void sample_shard(const struct shard *shard, struct vitals_numbers *numbe
                                      [REPLICA_CANDIDATE] = VITALS_CANDIDATE,
                                      [REPLICA_LEADER] = VITALS_LEADER};
     if (shard->store == NULL || shard->replica == NULL) {
-        numbers->role = numbers->term = numbers->applied = VITALS_UNKNOWN;
+        numbers->role = numbers->term = numbers->applied = numbers->persisted = VITALS_UNKNOWN;
         numbers->keys = numbers->disk_size = numbers->index_size = VITALS_UNKNOWN;
         return;
     }
     struct spaces *spaces = store_spaces(shard->store);
     numbers->role = roles[replica_role(shard->replica)];
     numbers->term = replica_term(shard->replica);
+    numbers->persisted = store_persisted_index(shard->store);
     numbers->applied = store_applied_index(shard->store);
     numbers->keys = shard_view_node_key_count(shard->core);
     numbers->disk_size = store_stats(shard->store).disk_size +

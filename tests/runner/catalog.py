@@ -52,7 +52,7 @@ PARTS = {
 
 # The first pattern that matches a program's step gives its part. The step of tests/cluster/test_kill.py is cluster-kill.
 PROGRAM_PARTS = {
-    "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|ship|network|input"
+    "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|resync|ship|network|input"
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy|crashes|health)",
     "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|moved_or_copied|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|kvctl_commands|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
@@ -94,7 +94,7 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
 # tests with real processes, and shards have their own threads only there.
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
-              "|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
+              "|resync|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
 SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search|copy_.*"
 SERVER_UNDER_ASAN = ("encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
                      "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback|wait_events|caching|crashes|health")

@@ -442,6 +442,9 @@ static void turn(struct sim *sim, struct sim_node *node)
     node->disk.is_serving = true;
     (void)sim_disk_turn(&node->disk, sim->now);
     sim_host_turn(sim, node);
+    /* Its data is so small that it would always prefer a snapshot. */
+    const bool resyncs = sim->always_resyncs || (sim->options.seed % 3 != 0 && sim->has_faults);
+    if (resyncs && core_store(node->core) != NULL) core_store(node->core)->resync.saving_min = 0;
     core_turn(node->core, now_ms, sim_node_wall_ms(node));
     node->disk.is_serving = false;
     if (core_failed(node->core) == EXIT_DISK && node->disk.stalled_until > sim->now) {

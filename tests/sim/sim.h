@@ -216,6 +216,7 @@ struct sim {
     uint64_t slice_time;       /* How long an iteration takes if the next one follows at once. */
     uint64_t disk_latency_max; /* Of the cores that are added from now on. */
     uint64_t quiet_until;      /* Nobody but these asks for anything. */
+    bool always_resyncs;       /* A small snapshot is not preferred (storage/store_resync.h). */
     bool has_faults;           /* the storm is on */
     uint64_t calm_until;       /* but has no further fault before */
     bool has_failed;

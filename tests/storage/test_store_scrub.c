@@ -1,8 +1,9 @@
-/* Tests of the scrubber, and of a segment size that is lowered. */
+/* Tests of the readers of whole segments (the scrubber and store_replay.h), and of a segment size that is lowered. */
 #include "tests/storage/store_model.h"
 
 #include "storage/store_inner.h"
 #include "storage/store_memory.h"
+#include "storage/store_replay.h"
 
 static struct model model;
 
@@ -120,6 +121,34 @@ TEST(store_scrub, a_bad_hint_is_rebuilt)
         EXPECT_EQ(store_stats(model.store).scrub_hints, fault + 1);
         EXPECT_EQ(hash64(sim_disk_file(&model.disk, name).data, size), hash);
     }
+    end();
+}
+
+TEST(store_replay, truncated_entries_are_skipped)
+{
+    begin(256 * KIB);
+    /* Some entries are truncated within their segment, and some from the next one. */
+    for (uint32_t round = 0; round < 6; round++) {
+        for (uint32_t i = 0; i < 4; i++) append_small_puts();
+        model_cut(&model, model.last_index - 1);
+    }
+    append_small_puts();
+    seal();
+
+    struct store_replay replay = {.next_index = 3};
+    enum err err = OK;
+    for (uint32_t i = 0; i < 1000 && err == OK; i++) {
+        err = store_replay_turn(model.store, &replay, UINT64_MAX);
+        sim_disk_settle(&model.disk);
+    }
+    EXPECT_EQ(err, ERR_NOT_FOUND);
+    struct reader reader = reader_of(buf_slice(&replay.records));
+    for (uint64_t index = 3; index <= model.last_index; index++) {
+        const struct slice record = buf_slice(&model.entries[index]->record);
+        EXPECT_TRUE(slice_equal(reader_bytes(&reader, record.size), record));
+    }
+    EXPECT_TRUE(reader.at == reader.end);
+    store_replay_close(&replay);
     end();
 }
 

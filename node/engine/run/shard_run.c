@@ -28,6 +28,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
+#include "storage/store_resync.h"
 #include "storage/store_disk.h"
 #include "storage/store_space.h"
 
@@ -89,9 +90,12 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
         err = ceiling_end_load(shard, &startup, err, message);
     }
     shard->ownership_index = UINT64_MAX;
-    if (err == OK) store_set_flush_grace(shard->store, config->flush_grace_ms);
-    if (err == OK) cache_limit_tick(shard);
-    return err;
+    if (err != OK) return err;
+    store_set_flush_grace(shard->store, config->flush_grace_ms);
+    cache_limit_tick(shard);
+    /* Compaction may begin before the first tick reports the members. */
+    store_resync_set_members(shard->store, &(uint64_t){RESYNC_UNKNOWN}, 1);
+    return OK;
 }
 
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,

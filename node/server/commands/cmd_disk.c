@@ -7,6 +7,7 @@
 #include "node/engine/shard.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "node/runtime/context.h"
+#include "storage/store_resync.h"
 #include "storage/store_space.h"
 
 static const char *state_name(enum store_file_state state)
@@ -62,7 +63,7 @@ void cmd_kv_disk(struct eval *eval)
     char amplification[24];
     (void)snprintf(amplification, sizeof amplification, "%" PRIu64 ".%02u", hundredths / 100,
                    (unsigned)(hundredths % 100));
-    resp_put_map(eval->out, 18, eval->protocol);
+    resp_put_map(eval->out, 19, eval->protocol);
     eval_field(eval, "node", core->identity->name);
     eval_field_int(eval, "disk_bytes", store_stats(store).disk_size);
     eval_field_int(eval, "free_bytes", available);
@@ -87,6 +88,7 @@ void cmd_kv_disk(struct eval *eval)
     store_files(store, list_file, &listing);
     eval_field_int(eval, "history", compaction.history);
     eval_field_int(eval, "packing", packer_forced_progress(eval->shard));
+    eval_field_int(eval, "resync_held", store_resync_held_size(store));
 }
 
 void cmd_kv_compact(struct eval *eval)

@@ -1,0 +1,42 @@
+/* resync.h - sends a peer the entries that it missed from the resync log (storage/store_resync.h), when
+ * libraft would send a snapshot. Private to the replica.
+ *
+ * The peer receives ordinary appends of committed entries, so it may run any release. libraft assumes meanwhile that
+ * its snapshot is in transit, and only sends heartbeats. It takes over when the peer has all sealed entries. If a
+ * transfer fails, libraft asks again, and the peer gets another transfer or the snapshot. */
+#ifndef KV_RAFT_RESYNC_H
+#define KV_RAFT_RESYNC_H
+
+#include "raft/message.h"
+#include "raft/peer.h"
+
+struct resync_transfer;
+struct replica;
+
+/* A leader's knowledge of one peer. */
+struct resync_peer {
+    struct resync_transfer *transfer; /* NULL: none. */
+    bool is_parked; /* libraft may still wait for a snapshot that was never sent. */
+    /* From the peer's last rejection. */
+    uint64_t term, node_id;
+    uint64_t last_index, held_index;
+    uint64_t match_index;    /* What it had acknowledged by then. */
+    uint64_t conflict_index; /* Its log differs from the leader's at this entry; 0: unknown. */
+};
+
+/* Zero-initialized. */
+struct resync {
+    uint32_t transfer_count;
+    struct resync_peer peers[PEERS_MAX]; /* As in struct peers. */
+};
+
+/* libraft wants to send @peer a snapshot. True: the peer gets the resync log instead. */
+bool resync_replaces_snapshot(struct replica *replica, const struct peer *peer);
+/* Leader: call for every rejection of this term, and for every acknowledgment while there are transfers. Changes
+ * @result to what libraft is to see. True: libraft must be told that the peer has rejected its snapshot. */
+bool resync_receive(struct replica *replica, uint64_t from, struct message *result);
+/* Call in each iteration while there are transfers. The leader's heartbeats drive their timeouts. */
+void resync_turn(struct replica *replica);
+void resync_close(struct replica *replica);
+
+#endif
