@@ -6,7 +6,10 @@
 #include <linux/magic.h>
 
 #include "node/server/host/host_congestion.h"
+#include "node/server/host/host_scheduler.h"
 #include "storage/base/check.h"
+
+#define BREAK_EVEN_PER_US 150u /* Of latency: two writes, at a bandwidth of 75 MB/s. */
 
 bool host_append_should_prezero(int folder)
 {
@@ -27,6 +30,11 @@ void host_append_evict_zeros(int handle, uint64_t offset, uint64_t size)
     (void)posix_fadvise(handle, (off_t)offset, (off_t)size, POSIX_FADV_DONTNEED); /* Best effort. */
 }
 
+uint64_t host_append_break_even_size(void)
+{
+    return BREAK_EVEN_PER_US * host_scheduler_stats()->baseline_us;
+}
+
 /* A wrong guess about earlier writes only costs time. */
 uint64_t host_append_plan(struct host_append *append, const struct disk_op *op, uint64_t zeros_end)
 {
@@ -37,7 +45,12 @@ uint64_t host_append_plan(struct host_append *append, const struct disk_op *op, 
     if (op->offset != append->next_offset) append->zeros_end = zeros_end; /* a different file */
     append->next_offset = end;
     append->mean_size = (7 * append->mean_size + op->data.size) / 8;
-    if (end < append->zeros_end || append->mean_size > HOST_APPEND_MEAN_SIZE) return 0;
+    if (end < append->zeros_end) return 0;
+
+    /* With a high latency, the zeros pay off with one more small group, so there is no need to wait for the mean. */
+    const bool is_cheap = op->data.size <= HOST_APPEND_MEAN_SIZE &&
+                          HOST_APPEND_ZEROS_SIZE <= host_append_break_even_size();
+    if (append->mean_size > HOST_APPEND_MEAN_SIZE && !is_cheap) return 0;
     const uint64_t size = op->unused < HOST_APPEND_ZEROS_SIZE ? op->unused : HOST_APPEND_ZEROS_SIZE;
     append->zeros_end = end + size;
     return size;

@@ -28,6 +28,8 @@ struct host_append {
 /* True if prewriting helps on the file system of @folder. It does not help where every write goes to new blocks. */
 bool host_append_should_prezero(int folder);
 void host_append_init(struct host_append *append, bool is_prewriting);
+/* The number of zeros that take this device as long as the update of extents that they avoid. */
+uint64_t host_append_break_even_size(void);
 /* Returns how many zeros to write with @op, on the log's thread. @zeros_end is the result of host_spare_claim(). */
 uint64_t host_append_plan(struct host_append *append, const struct disk_op *op, uint64_t zeros_end);
 /* Returns @size zeros, at most HOST_CONGESTION_PIECE_SIZE. */

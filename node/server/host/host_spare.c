@@ -13,8 +13,6 @@
 
 #define PROBE_INTERVAL_NS 250000000u
 #define STEP_SIZE (1u * MIB)
-/* For each microsecond of a device's latency, groups may be so much larger: two writes at 75 MB/s. */
-#define GROUP_SIZE_PER_US 150u
 #define MEAN_SIZE_MAX (256u * KIB)
 
 void host_spare_init(struct host_spare *spare, struct host_files *files, struct host_lanes *lanes)
@@ -145,7 +143,7 @@ void host_spare_advance(struct host_spare *spare, uint64_t unused, uint64_t grou
     if (file < 0 || spare->handle >= 0 || size == 0 || group_size > MEAN_SIZE_MAX) return;
     if (group_size > HOST_APPEND_MEAN_SIZE) {
         refresh_baseline(spare);
-        if (group_size > GROUP_SIZE_PER_US * host_scheduler_stats()->baseline_us) return;
+        if (group_size > host_append_break_even_size()) return;
     }
 
     enum err err = OK;
