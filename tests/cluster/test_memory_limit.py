@@ -216,11 +216,15 @@ class With128MiB(unittest.TestCase):
     def test_scripts_and_long_commands_share_the_free_memory(self):
         with self.cluster(1) as cluster:
             node = cluster.nodes[0]
-            attempt(node, "SET", "bits", bytes(min(option(node, "max-value"), 8 * MIB)))
+            # Repetitions of one operand would share its cached value, and fit.
+            size = min(option(node, "max-value"), 8 * MIB)
+            operands = [f"bits:{number}" for number in range(self.LIMIT // size + 1)]
+            for key in operands:
+                self.assertEqual(attempt(node, "SET", key, bytes(size)), "OK")
             greedy = [("EVAL", "local t, s = {}, string.rep('x', 1000) for i = 1, 1e9 do t[i] = s .. i end", 0),
                       ("EVAL", "local s = 'x' while true do s = s .. s end", 0),
                       ("EVAL", "local s = string.rep('x', 900) for i = 1, 1e9 do redis.call('set', s .. i, s) end", 0),
-                      ("BITOP", "OR", "result", *["bits"] * 300)]
+                      ("BITOP", "OR", "result", *operands)]
             for is_full in (False, True):
                 if is_full:
                     fill(node, lambda batch: mset(batch, 200))
