@@ -261,3 +261,49 @@ TEST(pipelines, reads_across_shards_run_in_parallel)
 {
     expect_parallel_reads(begin(1), true);
 }
+
+/* The disk may be why the leader is replaced. Both a pipeline and a long MGET, which is a job, have reads in flight. */
+TEST(pipelines, reads_follow_the_leader_without_waiting_for_the_old_disk)
+{
+    struct sim *sim = scenario_begin(3, 3, 1);
+    struct sim_session *clients[] = {scenario_connect(sim, 0), NULL, NULL};
+    struct buf keys = {0};
+    char value[80] = "";
+    scenario_noise(value, sizeof value - 1, 1);
+    for (uint32_t i = 1; i <= 300; i++) sim_session_send(clients[0], "SET %u %s", i, value);
+    expect(clients[0], "+OK ", 300);
+    sim_run_for(sim, 200);
+    for (uint32_t i = 0; i < 3; i++) sim_crash(sim, i, false);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_TRUE(sim_start(sim, i));
+    EXPECT_TRUE(sim_wait_leader(sim, 5000));
+    sim_run_for(sim, 500);
+
+    const uint32_t leader = sim_leader(sim);
+    struct sim_node *node = &sim->nodes[leader];
+    node->disk.cold_percent = 100;
+    node->disk.read_delay = 5 * SIM_SECOND;
+    repeat(&keys, " %", FETCH_COUNT_MAX + 1);
+    for (uint32_t i = 0; i < 3; i++) clients[i] = scenario_connect(sim, (leader + i) % 3);
+    for (uint32_t i = 0; i < 2; i++)
+        sim_session_send(clients[i], "MGET%.*s", (int)keys.size, (const char *)keys.data);
+    sim_session_send(clients[2], "MGET 1 2\nGET 3");
+
+    /* The first attempt's reads complete, and the jobs begin theirs. */
+    sim_run_for(sim, 20);
+    node->disk.read_delay = 0;
+    sim_disk_settle(&node->disk);
+    node->disk.read_delay = 5 * SIM_SECOND;
+    sim_run_for(sim, 20);
+    EXPECT_EQ(sim_session_receive(clients[2], 20)[0], '*');
+    EXPECT_EQ(sim_session_receive(clients[2], 20)[0], '$');
+    sim_session_send(clients[2], "MGET 298 299\nGET 300");
+    sim_run_for(sim, 20);
+    EXPECT_EQ(node->core->shard->jobs.count, 2);
+
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "FAILOVER"), OK_REPLY);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_EQ(sim_session_receive(clients[i], 1000)[0], '*');
+    node->disk.read_delay = 0;
+    sim_disk_settle(&node->disk);
+    buf_close(&keys);
+    scenario_end(sim);
+}
