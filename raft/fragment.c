@@ -228,6 +228,7 @@ enum err fragment_take(struct fragment_part *parts, struct wire_frame *frame)
 
 void fragment_release(struct fragment_part *parts)
 {
+#pragma GCC unroll 8
     for (uint32_t i = 0; i < FRAGMENT_CLASS_COUNT; i++) {
         if (!parts[i].is_done) continue;
         parts[i].is_done = false;

@@ -1,4 +1,5 @@
 #include "raft/replica_inner.h"
+#include "raft/replica_view.h"
 #include "storage/store_snapshot.h"
 
 #include <stdio.h>
@@ -374,7 +375,7 @@ static COLD void advance_install(struct replica *replica)
 static NOINLINE void note_acknowledged(struct replica *replica)
 {
     const uint64_t term = replica->raft.current_term;
-    replica->has_stepped = false;
+    replica->has_new_acks = false;
     if (!is_leader(replica)) return;
     for (uint32_t i = 0; i < replica->peers->count; i++) {
         struct peer *peer = &replica->peers->list[i];
@@ -441,7 +442,7 @@ FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
     if (replica->ended == OK && has_to_apply(replica)) store_flush(store);
     if (replica->ended == OK) apply(replica);
     note_ready(replica);
-    if (replica->has_stepped) note_acknowledged(replica);
+    if (replica->has_new_acks) note_acknowledged(replica);
     if (replica->ended == OK) {
         replica_retain_turn(replica);
         store_turn(store, replica->now_ms);

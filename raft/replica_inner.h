@@ -139,8 +139,8 @@ struct replica {
     uint64_t told_held;
     bool has_backlogs; /* A backlog may be active, or its stream open. */
     bool barrier_wanted;
-    bool needs_entry; /* The barrier is for a new base, which an idle leader would not get. */
-    bool has_stepped; /* since what peers acknowledged was noted */
+    bool needs_entry;  /* The barrier is for a new base, which an idle leader would not get. */
+    bool has_new_acks; /* What peers have acknowledged may have changed since it was noted. */
     uint64_t regressed_term; /* leader of this term: a voter holds less than it acknowledged */
     uint64_t flushed_index;  /* The last one of the log at the end of replica_turn(). */
     uint64_t apply_left;     /* Of REPLICA_APPLY_WORK, for the next call of replica_turn(). */
@@ -194,7 +194,6 @@ enum err replica_start(struct replica *replica, char *message);
 void replica_configuration(const struct guard_configuration *from, struct raft_configuration *to);
 
 /* replica_step.c */
-struct guard_view replica_view(const struct replica *replica);
 void replica_newest_members(const struct replica *replica, struct guard_configuration *members);
 bool replica_is_stalled(const struct replica *replica);
 /* One event and all that follows from it, but for what replica_settle does. Benign refusals of

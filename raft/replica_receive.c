@@ -1,5 +1,6 @@
 /* Messages of peers: decoded, checked by the guard, and only then handed to the library. */
 #include "raft/replica_inner.h"
+#include "raft/replica_view.h"
 #include "storage/manifest.h"
 #include "storage/store_memory.h"
 #include "storage/store_space.h"

@@ -1,5 +1,6 @@
 /* Messages of the library, and our own, to the queues of the peers. */
 #include "raft/replica_inner.h"
+#include "raft/replica_view.h"
 #include "storage/store_past.h"
 #include "storage/store_snapshot.h"
 

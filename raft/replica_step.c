@@ -1,27 +1,8 @@
 /* One raft_step() and everything its update asks for, in the order that makes it safe:
  * ballot durable, then log, then messages, then what became committed. */
 #include "raft/replica_inner.h"
+#include "raft/replica_view.h"
 #include "storage/store_snapshot.h"
-
-struct guard_view replica_view(const struct replica *replica)
-{
-    const struct raft *raft = &replica->raft;
-    return (struct guard_view){
-        .bits = replica->config.guards,
-        .self = replica->config.id,
-        .term = raft->current_term,
-        .leader = raft->state == RAFT_FOLLOWER ? replica_last_leader(replica) : 0,
-        .committed = replica->committed,
-        .last = store_last_index(replica->store),
-        .is_leader = raft->state == RAFT_LEADER,
-        .is_candidate = raft->state == RAFT_CANDIDATE,
-        .is_installing = replica->is_installing,
-        .is_sole_voter = replica->is_sole_voter,
-        .has_lost = replica->config.has_lost,
-        .pair = replica->config.has_lost ? peers_pair(replica->peers) : 0,
-        .is_refused = replica->peers->self_refused,
-    };
-}
 
 void replica_newest_members(const struct replica *replica, struct guard_configuration *members)
 {
@@ -230,11 +211,15 @@ static COLD void fail(struct replica *replica, const struct raft_event *event, i
     if (replica->ended == OK) replica->ended = ERR_AGAIN;
 }
 
-static void refresh_sole_voter(struct replica *replica)
+/* Like guard_sole_voter(), without a copy of the configuration. */
+static bool is_sole_voter(const struct raft *raft)
 {
-    struct guard_configuration members;
-    replica_newest_members(replica, &members);
-    replica->is_sole_voter = guard_sole_voter(&members, replica->config.id);
+    CHECK(raft->configuration.n <= GUARD_MEMBERS_MAX);
+    for (uint32_t i = 0; i < raft->configuration.n; i++) {
+        const struct raft_server *server = &raft->configuration.servers[i];
+        if (server->role == RAFT_VOTER && server->id != raft->id) return false;
+    }
+    return votes_in(&raft->configuration, raft->id);
 }
 
 static void set_timer(struct replica *replica)
@@ -269,7 +254,10 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
     CHECK(replica->ended == OK);
     memset(&update, 0, sizeof update);
     event->time = replica->now_ms;
-    replica->has_stepped = true;
+    /* A leader's own writes do not change what its peers have acknowledged. */
+    if (before != RAFT_LEADER ||
+        (event->type != RAFT_SUBMIT && event->type != RAFT_PERSISTED_ENTRIES))
+        replica->has_new_acks = true;
     const int rv = step_library(replica, event, &update, source->votes_anyway);
     if (rv != 0) {
         if (!is_benign(event, rv)) fail(replica, event, rv);
@@ -279,7 +267,7 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
     save_ballot(replica);
     if (update.flags & (RAFT_UPDATE_ENTRIES)) has_change = append_entries(replica, &update, source);
     if (update.flags & (RAFT_UPDATE_SNAPSHOT)) begin_install(replica, &update, source);
-    refresh_sole_voter(replica);
+    replica->is_sole_voter = is_sole_voter(raft);
     /* When the disk has no room for it, appends are held back: the library repeats them. */
     const bool is_held = must_wait(replica, has_change) && store_flush_wait(replica->store) != OK;
     /* Before the messages: what is said from here on must not wait behind entries that nobody needs any more. */
@@ -376,7 +364,7 @@ static COLD void propose_barrier(struct replica *replica)
     CHECK(replica_propose(replica, RECORD_BARRIER, buf_slice(&replica->scratch)) == 0);
 }
 
-NOINLINE void replica_settle(struct replica *replica)
+static NOINLINE void settle(struct replica *replica)
 {
     while (replica->ended == OK && !replica->is_installing) {
         const uint64_t change = next_change(replica);
@@ -391,6 +379,11 @@ NOINLINE void replica_settle(struct replica *replica)
             return;
         }
     }
+}
+
+void replica_settle(struct replica *replica)
+{
+    if (replica->configured != replica->committed || replica->barrier_wanted) settle(replica);
 }
 
 NOINLINE int replica_propose(struct replica *replica, uint8_t type, struct slice record)
