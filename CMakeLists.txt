@@ -69,6 +69,8 @@ list(APPEND core_sources ${PROJECT_BINARY_DIR}/commit.c)
 
 # Checksums and encryption take up to twenty times as long without the optimizer.
 set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c storage/sector_cipher.c APPEND PROPERTY COMPILE_OPTIONS -O2)
+# XXH3 has a short loop for 129 to 240 bytes.
+set_property(SOURCE storage/base/hash.c APPEND PROPERTY COMPILE_OPTIONS -funroll-loops)
 # Fused multiply-add rounds differently, and all nodes must compute the same distances.
 set_property(SOURCE node/search/vector.c node/search/quantize.c node/search/binary_codes.c node/types/geo.c
              APPEND PROPERTY COMPILE_OPTIONS -O2 -ffp-contract=off)

@@ -16,10 +16,10 @@ endmacro()
 
 kv_hot(node/commands call command)
 kv_hot(node/commands/data cmd_pop cmd_set cmd_sets cmd_string cmd_zset)
-kv_hot(node/engine eval eval_cache eval_chunks eval_reply eval_value expiry gc order session_head shard shard_log
-  view warm)
+kv_hot(node/engine eval eval_blocks eval_cache eval_chunks eval_reply eval_value expiry gc order session_head shard
+  shard_log view warm)
 kv_hot(node/engine/batch batch fetch prepare)
-kv_hot(node/engine/gc gc_turn)
+kv_hot(node/engine/gc gc_turn packer use_counts)
 kv_hot(node/engine/jobs task)
 kv_hot(node/commands/ranges query)
 kv_hot(node/engine/run shard_run)
@@ -41,7 +41,7 @@ kv_hot(node/transactions/twopc twopc)
 kv_hot(node/transactions/twopc/protocol twopc_state)
 kv_hot(node/types collection collection_embedded collection_flat collection_label collection_long collection_name
   collection_rank collection_raw collection_search collection_subkeys collection_walk names)
-kv_hot(node/types string_key)
+kv_hot(node/types packed string_key)
 kv_hot(storage/format string_chunk)
 kv_hot(storage/base bytes)
 kv_hot(storage/format element flat metadata)
@@ -49,8 +49,8 @@ kv_hot(raft clock fragment guard link message peer readgate replica replica_rece
   replica_step snapshot wire)
 kv_hot(storage/format effect record)
 kv_hot(storage hint log log_index log_read offsets reserve file_catalog store store_apply store_cache store_compact store_disk
-  store_repair store_scrub store_tidy store_value tail value_cache)
-kv_hot(storage/index hashdir keydir spaces)
+  store_repair store_scrub store_stream store_tidy store_value tail value_cache)
+kv_hot(storage/index hashdir keydir slab spaces)
 set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still

@@ -306,8 +306,9 @@ static inline const uint8_t *take_usual_line(const uint8_t *at, const uint8_t *e
                                              uint64_t *number)
 {
     if (end - at < 4 || at[0] != type || (uint8_t)(at[1] - '1') > 8) return NULL;
-    const uint8_t *last = end - at > 10 ? at + 8 : end - 2;
     *number = (uint64_t)(at[1] - '0');
+    if (at[2] == '\r') return at + 4;
+    const uint8_t *last = end - at > 10 ? at + 8 : end - 2;
     for (at += 2; at < last && (uint8_t)(*at - '0') <= 9; at++)
         *number = *number * 10 + (uint64_t)(*at - '0');
     return *at == '\r' ? at + 2 : NULL;

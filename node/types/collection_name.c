@@ -31,8 +31,8 @@ static struct slice reference_of(const struct collection *collection, struct loo
     return found->reference;
 }
 
-static FLATTEN NOINLINE bool find_subkey(struct collection *collection, struct slice name,
-                                         struct lookup *found)
+static FLATTEN bool find_subkey(struct collection *collection, struct slice name,
+                                struct lookup *found)
 {
     (void)collection_name_key(collection, name);
     found->item = collection_subkeys_find(collection, &found->has_kind);
@@ -261,7 +261,8 @@ void collection_expect_new_names(struct collection *collection)
     collection->has_new_names = true;
 }
 
-bool collection_name_put(struct collection *collection, const struct element *element)
+FLATTEN NOINLINE bool collection_name_put(struct collection *collection,
+                                          const struct element *element)
 {
     struct lookup found;
     if (collection->has_new_names && !collection_long_is_required(element->name)) {

@@ -37,7 +37,7 @@ static struct eval_blocks view_of(const struct collection *collection, uint8_t s
                                 .is_applied = collection_is_applied(collection)};
 }
 
-void packed_open(struct collection *collection)
+FLATTEN NOINLINE void packed_open(struct collection *collection)
 {
     const struct eval_blocks view = view_of(collection, 0);
     collection->knows_blocks = true;
@@ -150,7 +150,7 @@ NOINLINE struct item packed_find(struct collection *collection)
     return packed_locate(collection, &place) ? item_at(&place) : (struct item){0};
 }
 
-struct item packed_item(struct collection *collection, struct slice subkey)
+NOINLINE struct item packed_item(struct collection *collection, struct slice subkey)
 {
     struct shard *shard = collection->eval->shard;
     const struct item item = view_find(shard, collection_space(collection), subkey,

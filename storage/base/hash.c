@@ -11,17 +11,30 @@
 /* XXH3 has one algorithm up to each of these sizes. With a function for each, the compiler drops the others, and a
  * short key does not pay for saving the registers that they need. */
 #define SHORT_SIZE_MAX 16u
+#define SMALL_SIZE_MAX 32u
 #define MEDIUM_SIZE_MAX 128u
+
+static FLATTEN NOINLINE uint64_t hash_small(const void *data, uint64_t size)
+{
+    if (size <= SHORT_SIZE_MAX || size > SMALL_SIZE_MAX) __builtin_unreachable();
+    return XXH3_64bits(data, size);
+}
+
+static FLATTEN NOINLINE uint64_t hash_small_seeded(const void *data, uint64_t size, uint64_t seed)
+{
+    if (size <= SHORT_SIZE_MAX || size > SMALL_SIZE_MAX) __builtin_unreachable();
+    return XXH3_64bits_withSeed(data, size, seed);
+}
 
 static FLATTEN NOINLINE uint64_t hash_medium(const void *data, uint64_t size)
 {
-    if (size <= SHORT_SIZE_MAX || size > MEDIUM_SIZE_MAX) __builtin_unreachable();
+    if (size <= SMALL_SIZE_MAX || size > MEDIUM_SIZE_MAX) __builtin_unreachable();
     return XXH3_64bits(data, size);
 }
 
 static FLATTEN NOINLINE uint64_t hash_medium_seeded(const void *data, uint64_t size, uint64_t seed)
 {
-    if (size <= SHORT_SIZE_MAX || size > MEDIUM_SIZE_MAX) __builtin_unreachable();
+    if (size <= SMALL_SIZE_MAX || size > MEDIUM_SIZE_MAX) __builtin_unreachable();
     return XXH3_64bits_withSeed(data, size, seed);
 }
 
@@ -35,12 +48,14 @@ static FLATTEN NOINLINE uint64_t hash_long(const void *data, uint64_t size, uint
 FLATTEN uint64_t hash64(const void *data, uint64_t size)
 {
     if (size <= SHORT_SIZE_MAX) return XXH3_64bits(data, size);
+    if (size <= SMALL_SIZE_MAX) return hash_small(data, size);
     return size <= MEDIUM_SIZE_MAX ? hash_medium(data, size) : hash_long(data, size, 0);
 }
 
 FLATTEN uint64_t hash64_seeded(const void *data, uint64_t size, uint64_t seed)
 {
     if (size <= SHORT_SIZE_MAX) return XXH3_64bits_withSeed(data, size, seed);
+    if (size <= SMALL_SIZE_MAX) return hash_small_seeded(data, size, seed);
     return size <= MEDIUM_SIZE_MAX ? hash_medium_seeded(data, size, seed)
                                    : hash_long(data, size, seed);
 }

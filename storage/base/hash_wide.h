@@ -18,6 +18,7 @@ static inline bool hash_wide_applies(uint64_t size)
 #endif
 }
 
+/* These require hash_wide_applies(@size). */
 uint64_t hash_wide64(const void *data, uint64_t size, uint64_t seed);
 struct hash128 hash_wide128(const void *data, uint64_t size);
 

@@ -96,8 +96,8 @@ static void node_reweigh(struct btree_node *node, uint32_t slot)
 }
 
 /* @inside: it is known already that the entry @ref begins like all others of the node. */
-static void node_add(const struct btree *tree, struct btree_node *node, uint32_t at, uint32_t ref,
-                     struct btree_node *child, bool inside)
+static inline void node_add(const struct btree *tree, struct btree_node *node, uint32_t at,
+                            uint32_t ref, struct btree_node *child, bool inside)
 {
     CHECK(node->count < BTREE_SLOTS);
     CHECK(at <= node->count);

@@ -63,7 +63,10 @@ static inline int point_compare(struct point a, struct point b)
     if (a.expiry_ms != b.expiry_ms) return a.expiry_ms < b.expiry_ms ? -1 : 1;
     /* Most keys differ within a few words, for which a call of memcmp() costs more than the comparison. */
     const uint64_t size = a.key.size < b.key.size ? a.key.size : b.key.size;
-    for (uint64_t at = 0; size >= 8 && at < size && at < 32; at += 8) {
+    if (size < 8) return slice_compare(a.key, b.key);
+#pragma GCC unroll 4
+    for (uint64_t at = 0; at < 32; at += 8) {
+        if (at >= size) break;
         const uint64_t from = at + 8 <= size ? at : size - 8;
         const uint64_t left = get_u64(a.key.data + from), right = get_u64(b.key.data + from);
         if (left != right) return __builtin_bswap64(left) < __builtin_bswap64(right) ? -1 : 1;

@@ -182,7 +182,7 @@ static bool step_to_gap(struct btree *tree, struct point point)
     return true;
 }
 
-void btree_search_gap(struct btree *tree, uint32_t ref)
+FLATTEN void btree_search_gap(struct btree *tree, uint32_t ref)
 {
     const struct point point = point_of(tree, ref);
     if (!tree->has_finger || !tree->is_sequential || !step_to_gap(tree, point))

@@ -164,7 +164,7 @@ static void region_free(struct slab *slab, struct slab_region *region)
     mem_free(region);
 }
 
-static struct chunk *chunk_take(struct slab *slab, uint16_t size)
+static NOINLINE struct chunk *chunk_take(struct slab *slab, uint16_t size)
 {
     struct slab_region *region = LIST_ITEM(slab->regions.next, struct slab_region, list);
     struct chunk *chunk = NULL;
@@ -291,7 +291,7 @@ struct slab_shift slab_join(struct slab *to, struct slab *from)
 
 /* ---- use ------------------------------------------------------------------------------------- */
 
-static uint32_t alloc_large(struct slab *slab, uint64_t size)
+static NOINLINE uint32_t alloc_large(struct slab *slab, uint64_t size)
 {
     const uint32_t number = slab->large_free;
     if (number == slab->large_count) {

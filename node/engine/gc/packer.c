@@ -156,8 +156,7 @@ static void begin_pass(struct packer *packer)
 }
 
 /* Unpacking pays off once the uses of one period have cost about as much as it does. */
-NOINLINE void packer_note_use(const struct eval *eval, struct slice key,
-                              const struct metadata *metadata)
+void packer_note_use(const struct eval *eval, struct slice key, const struct metadata *metadata)
 {
     struct packer *packer = eval->shard->block_writer.packer;
     if (packer == NULL) return;
