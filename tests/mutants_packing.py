@@ -13,4 +13,8 @@ MUTANTS = [
     ("packing: a field loses its TTL", "node/engine/gc/packer_plan.c", "entry->has_expiry || ", "", UNIT),
     ("packing: a collection that was hot is never packed", "node/engine/gc/packer.c",
      "packer->has_deferred = true;", "", UNIT),
+    ("packing: overwrites use up the reserve for consumers", "node/engine/memory/growth.c",
+     "shard->memory.reserve_size / 2", "0", UNIT),
+    ("packing: a block hides a write from KV.NEWER", "node/engine/gc/packer_rewrite.c",
+     "if (revision > newest) newest = revision;", "if (newest == 0) newest = revision;", ["test_receipt"]),
 ]

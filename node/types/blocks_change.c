@@ -3,6 +3,7 @@
  * Removing an entry from a block also logs a delete of its loose subkey, which does not exist. Change feeds and
  * histories thus report the entry without reading the block. */
 #include "node/engine/gc/block_writer.h"
+#include "node/engine/memory/growth_blocks.h"
 #include "node/types/blocks.h"
 #include "node/types/collection_raw.h"
 
@@ -66,6 +67,16 @@ void blocks_release(struct collection *collection, struct slice name)
     bool has_kind = false;
     (void)blocks_loose_key(collection, name);
     if (collection_subkeys_find(collection, &has_kind).exists) return;
+
+    struct slice value;
+    const struct blocks_ref *ref = &collection->blocks->named;
+    if (!blocks_get(collection, name, &value)) collection_raw_fail(collection);
+    growth_discount(collection->eval, collection->database, blocks_loose_key(collection, name),
+                    value.size);
+    if (block_mask_count(&ref->mask) == 0) /* The new mask is no data either. */
+        growth_discount(collection->eval, collection->database,
+                        blocks_key(collection, ELEMENT_MASK, &ref->key), sizeof ref->mask);
+
     mask_entry(collection, name);
     blocks_flush(collection);
 }

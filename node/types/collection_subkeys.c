@@ -4,6 +4,7 @@
  *   a shadow   when a job creates a collection: also in place, but no metadata refers to the id yet
  *   a delta    when a job changes much of an existing collection: the GC merges it once the metadata refers to it */
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/memory/growth_blocks.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/types/collection_inner.h"
 #include "node/types/packed.h"
@@ -150,6 +151,7 @@ static NOINLINE void mask_subkey(struct collection *collection)
     const uint8_t section = key->data[ELEMENT_ID_SIZE];
     const struct slice subkey = keyed_block_key_copy(&copy, buf_slice(key), section);
     const struct slice name = keyed_block_name(keyed_block_key_in(&place.key, section));
+    growth_discount(collection->eval, collection->database, subkey, place.value.size);
     block_mask_set(&place.mask.removed, place.at);
     collection->eval->task->mask_count++;
     if (--place.mask.live_count == 0) {

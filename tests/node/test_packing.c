@@ -254,6 +254,91 @@ TEST(packing, a_change_of_many_cold_blocks_reports_its_elements)
     end_without_garbage();
 }
 
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+static void fill_until_oom(void)
+{
+    static uint32_t number;
+    for (uint32_t i = 0; ask("set %0500u v", number++)[0] == '+'; i++) assert_true(i < 5000);
+    EXPECT_BEGINS(ask("hset h new v"), "-OOM");
+}
+
+static void expect_overwrites_and_removals(void)
+{
+    static const char *const commands[] = {
+        "hset h f1 v",
+        "zincrby z 1 m7",
+        "setrange t 11 x",
+        "lset l 100 v",
+        "kv.once me 1 hset h f2 v",
+        ("eval \"redis.call('hset', 'h', 'f3', 'v')" SPIN "\" 0"),
+        "hdel h f4",
+        "spop s",
+        "zpopmin z",
+        "zremrangebyrank z 5 50",
+        "rpop l",
+        "xdel x 9"};
+    for (uint32_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        fill_until_oom();
+        const char *reply = ask("%s", commands[i]);
+        if (reply[0] == '-') fail_msg("%s: %s", commands[i], reply);
+    }
+    fill_until_oom();
+    EXPECT_BEGINS(ask("hset h f9 %030u", 0), "-OOM");
+}
+
+TEST(packing, a_full_index_accepts_overwrites_and_removals)
+{
+    begin_with(3000, 1);
+    pack(256);
+    fixture.config.block_after_ms = 600000;
+    fixture.config.memory_size = 8 * MIB; /* 1 MiB of index, and a reserve of 128 KiB. */
+    pass(1000);
+    expect_overwrites_and_removals();
+
+    /* Overwrites leave a part of the reserve to consumers, and resume once they are packed. */
+    uint32_t field = 10;
+    while (field < 3000 && ask("hset h f%u v", field)[0] == ':') field++;
+    EXPECT_LT(300, field);
+    EXPECT_LT(field, 3000);
+    EXPECT_TEXT(ask("xdel x 2000"), ":1 ");
+    pack(256);
+    pass(1100);
+    EXPECT_TEXT(ask("hset h f%u v", field), ":0 ");
+    end();
+}
+
+TEST(packing, a_full_budget_accepts_overwrites_and_removals)
+{
+    begin_with(300, 1);
+    pack(256);
+    fixture.config.block_after_ms = 600000;
+    EXPECT_TEXT(ask("config set maxmemory 1000"), "+OK ");
+    pass(200);
+    expect_overwrites_and_removals();
+    end();
+}
+
+TEST(packing, removals_free_their_part_of_the_budget)
+{
+    begin_with(1000, 200);
+    fixture.config.compress_above_size = 0;
+    EXPECT_TEXT(ask("del s z l x t"), ":5 ");
+    pack(256);
+    const struct keydir *subkeys = store_keydir(shard()->store, space_of_elements(0));
+    (void)run("for i = 1, 300 do redis.call('hdel', 'h', 'f' .. i) end");
+    settle();
+    const uint64_t size = keydir_data_size(subkeys);
+    EXPECT_LT(size, 700 * 220);
+
+    /* At the limit, even a few of them do. */
+    EXPECT_TEXT(ask("config set maxmemory 1000"), "+OK ");
+    EXPECT_TEXT(ask("hdel h f400 f500"), ":2 ");
+    settle();
+    EXPECT_LT(keydir_data_size(subkeys), size - 400);
+    end();
+}
+
 /* ---- random commands, with and without packing ------------------------------------------------ */
 
 #define STEPS 1200u
@@ -304,6 +389,10 @@ static const char *const forms[] = {
     "bitcount t # #0",
     "bitfield t set i64 %00 0 set i64 %64 0 set i64 %28 0",
     "kv.get ?",
+    "rename z other\r\nzrem other @\r\nzrange other % #\r\nrename other z",
+    "move s 1\r\nselect 1\r\nsrem s @\r\nsort s alpha limit % 9\r\nmove s 0\r\nselect 0",
+    "sort l by nosort limit % 3 get h->f#\r\nlpos l @\r\nblmove l l left right 1\r\nbzpopmin z 1",
+    "bitop not other t\r\nbitcount other\r\nmget t",
     "kv.history t count 4",
     "copy ? other replace\r\nhgetall other\r\nzrange other 0 -1\r\nbitcount other",
     (READ_ALL),

@@ -122,3 +122,25 @@ TEST(receipt, a_fence_only_raises_the_tokens)
     EXPECT_TEXT(fixture_say(&f, "KV.LOCK b 1000 me"), ":103\r\n");
     fixture_close(&f);
 }
+
+TEST(receipt, packing_is_no_write_and_hides_none)
+{
+    struct fixture f;
+    fixture_open(&f);
+    (void)fixture_say(&f, "HSET h a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1 i 1");
+    EXPECT_TEXT(fixture_say(&f, "HSETEX h EX 1 FIELDS 1 first 1"), ":1\r\n");
+    EXPECT_TEXT(fixture_say(&f, "HSETEX h EX 3 FIELDS 1 second 1"), ":1\r\n");
+    say_ok(&f, "KV.RECEIPT PREPARE 1");
+    say_ok(&f, "KV.RECEIPT COMMIT 1 7");
+    f.config.block_after_ms = 100;
+    fixture_run(&f, 2000);
+    EXPECT_EQ(f.core->stats.blocks_written, 1);
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1 FIELDS"), NEWER(0, 7));
+
+    EXPECT_TEXT(fixture_say(&f, "HSET h a 2"), ":0\r\n");
+    fixture_run(&f, 2000);
+    EXPECT_EQ(f.core->stats.blocks_written, 2);
+    EXPECT_TEXT(fixture_say(&f, "HEXISTS h second"), ":0\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.NEWER h 1 FIELDS"), NEWER(1, 7));
+    fixture_close(&f);
+}

@@ -3,6 +3,7 @@
 
 /* Blocks are rewritten once the writes since then have logged this part of their size. */
 #define REWRITE_SHARE 32u
+#define REMOVED_SHARE 8u            /* Or once more than this part of their entries is removed. */
 #define WRITE_OVERHEAD_SIZE 160u    /* About what a write logs besides its value. */
 #define LOOSE_SIZE_MAX (512u * KIB) /* Of one plan. */
 #define SKIPS_PER_UNIT 16u
@@ -79,18 +80,30 @@ static bool fills_block(const struct packer_work *work, uint64_t count)
     return 2 * count > work->shard->config->block_entry_count;
 }
 
+/* Whether to rewrite @block, after writes that have logged @logged_size. Its removed entries still count toward the
+ * budget, so at a limit that rejects writes any gain is worthwhile. */
+static bool is_outdated(const struct packer_work *work, const struct packer_block *block,
+                        uint64_t logged_size)
+{
+    const struct shard *shard = work->shard;
+    const uint32_t removed_count = (uint32_t)block->mask.count - block->mask.live_count;
+    if (removed_count == 0 && logged_size == 0) return false;
+    return removed_count * REMOVED_SHARE > block->mask.count ||
+           logged_size * REWRITE_SHARE >= block->entry->value_size ||
+           (logged_size > 0 && shard_rejects_growth(shard)) ||
+           eviction_is_full(&shard->eviction, (uint8_t)space_database(work->target.space));
+}
+
 /* Completes @plan with the subkeys in @loose. */
 static enum packer_outcome weigh(struct packer_work *work, struct span loose,
                                  struct packer_plan *plan)
 {
     const uint64_t logged_size = add_loose(work, loose, plan);
-    const struct packer_block *block = &plan->blocks[0];
     const bool is_worthwhile = plan->block_count == 0
                                    ? plan->loose_count >= PACKER_COUNT_MIN ||
                                          fills_block(work, plan->loose_count)
                                    : plan->block_count > 1 ||
-                                         2 * block->mask.live_count < block->mask.count ||
-                                         logged_size * REWRITE_SHARE >= block->entry->value_size;
+                                         is_outdated(work, &plan->blocks[0], logged_size);
     return is_worthwhile ? PACKER_READY : PACKER_SKIP;
 }
 

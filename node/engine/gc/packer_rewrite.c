@@ -5,6 +5,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/counters.h"
 #include "storage/base/mem.h"
+#include "storage/format/compress.h"
 #include "storage/store_disk.h"
 
 #define SIZE_SOFT                                                                                  \
@@ -243,6 +244,25 @@ static void put_blocks(struct rewrite *rewrite)
     shard->core->stats.blocks_written += block_count;
 }
 
+/* The marker of a hash keeps the newest revision of a packed field, so that KV.NEWER can tell a write from a move. */
+static void put_marker(struct rewrite *rewrite)
+{
+    const struct packer_work *work = rewrite->work;
+    struct effect marker = marker_of(work);
+    const struct item old = view_find(work->shard, marker.space, marker.key, false);
+    uint8_t value[sizeof(uint64_t)];
+    if (old.exists && old.value.size != sizeof value) return;
+
+    uint64_t newest = old.exists ? get_u64(old.value.data) : 0;
+    for (uint32_t i = 0; i < rewrite->plan->loose_count; i++) {
+        const uint64_t revision = rewrite->plan->loose[i]->revision;
+        if (revision > newest) newest = revision;
+    }
+    put_u64(value, newest);
+    if (work->target.type == KEY_HASH) marker.value = slice_of(value, sizeof value);
+    add(rewrite, marker);
+}
+
 static enum packer_outcome pack(struct rewrite *rewrite)
 {
     const struct packer_plan *plan = rewrite->plan;
@@ -260,8 +280,7 @@ static enum packer_outcome pack(struct rewrite *rewrite)
         return PACKER_FAILED;
 
     /* A new block may have the key of an old one, so the deletes come first. */
-    const struct effect marker = marker_of(work);
-    if (!view_find(work->shard, marker.space, marker.key, false).exists) add(rewrite, marker);
+    put_marker(rewrite);
     for (uint32_t i = 0; i < plan->block_count; i++)
         delete_block(rewrite, keydir_entry_key(plan->blocks[i].entry));
     put_blocks(rewrite);
@@ -290,6 +309,21 @@ enum packer_outcome packer_rewrite(struct packer_work *work, const struct packer
 }
 
 /* ---- unpacking ------------------------------------------------------------------------------- */
+
+/* The chunks of a sparse bitmap are compressed although they are small, as they were before packing. */
+static void put_loose(struct rewrite *rewrite, struct slice key, struct slice value)
+{
+    const struct packer_work *work = rewrite->work;
+    struct effect effect = {.kind = EFFECT_PUT, .key = key, .value = value};
+    rewrite->scratch.size = 0;
+    if (work->target.type == KEY_CHUNKED_STRING && value.size > VALUE_INLINE_MAX &&
+        value.size <= work->shard->config->compress_above_size &&
+        compress_pack(value, &rewrite->scratch) && rewrite->scratch.size <= value.size / 2) {
+        effect.flags = EFFECT_FLAG_LZ4;
+        effect.value = buf_slice(&rewrite->scratch);
+    }
+    add(rewrite, effect);
+}
 
 /* @subkey is that of a block for @section. */
 static enum packer_outcome unpack(struct rewrite *rewrite, uint8_t section, struct slice subkey)
@@ -320,8 +354,9 @@ static enum packer_outcome unpack(struct rewrite *rewrite, uint8_t section, stru
     for (uint32_t at = 0; at < block->key.count; at++) {
         const struct element entry = block_entry(block, at);
         if (!block_mask_has(&stored.mask.removed, at))
-            put(rewrite, keyed_block_key_make(&key, work->target.id.bytes, section, entry.name),
-                entry.value);
+            put_loose(rewrite,
+                      keyed_block_key_make(&key, work->target.id.bytes, section, entry.name),
+                      entry.value);
     }
     return PACKER_READY;
 }

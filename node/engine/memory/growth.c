@@ -2,6 +2,7 @@
 
 #include "node/engine/databases.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/memory/growth_blocks.h"
 #include "node/engine/view.h"
 
 #define EXPIRY_SIZE 18
@@ -121,6 +122,21 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
     growth->data_size += size;
     growth->index_size += index_size_of(effect->key, &after) - index_size_of(effect->key, &before);
     if (shard->memory.estimate_search != NULL) shard->memory.estimate_search(shard, effect, growth);
+}
+
+NOINLINE void growth_discount(struct eval *eval, uint8_t database, struct slice subkey,
+                              uint64_t value_size)
+{
+    struct shard *shard = eval->shard;
+    if (!shard->measures_growth && eval->write_set == NULL) return;
+    struct growth *growth = eval->write_set != NULL ? &eval->write_set->growth : &shard->growth;
+    const struct footprint removed = {.exists = true, .value_size = value_size};
+    const int64_t size = size_of(subkey, &removed, true);
+    if (is_full(eval, database)) growth->full_size -= size;
+
+    /* The other half is for consumers: a pop from a block adds a mask. */
+    if (memory_admits(shard, MEMORY_DRAIN, shard->memory.reserve_size / 2))
+        growth->data_size -= size;
 }
 
 static bool fits_memory(const struct shard *shard, const struct growth *growth)

@@ -144,6 +144,19 @@ static bool is_unchanged(struct eval *eval, const struct element_id *id, uint8_t
     return true;
 }
 
+/* Whether the marker of the hash @id shows that its packed fields were written by @revision. */
+static bool has_packed_only_older(struct eval *eval, const struct element_id *id, uint64_t revision)
+{
+    struct shard *shard = eval->shard;
+    /* A marker that has migrated since then holds a revision of another shard. */
+    if (ownership_revisions(shard, eval->selected, eval->database, eval->args[1]).floor > revision)
+        return false;
+    const struct item marker = view_find(shard, space_of_elements(eval->database),
+                                         element_prefix(&shard->element_key, id, ELEMENT_MASK),
+                                         eval->is_local || eval->is_applied);
+    return marker.value.size == sizeof(uint64_t) && get_u64(marker.value.data) <= revision;
+}
+
 /* Expiring a field gives its hash a new revision. This tests whether that was the last change of the elements, and
  * whether all remaining fields are as they were at @revision. */
 static bool has_only_lost_fields(struct eval *eval, const struct item *hash, uint64_t revision)
@@ -154,9 +167,9 @@ static bool has_only_lost_fields(struct eval *eval, const struct item *hash, uin
         !element_id_is_none(&metadata.delta) || metadata.count > FIELD_COUNT_MAX)
         return false;
 
-    /* A newer block may hold a newer field. */
     return is_unchanged(eval, &metadata.id, ELEMENT_NAME, revision) &&
-           is_unchanged(eval, &metadata.id, ELEMENT_NAME_BLOCK, revision);
+           (has_packed_only_older(eval, &metadata.id, revision) ||
+            is_unchanged(eval, &metadata.id, ELEMENT_NAME_BLOCK, revision));
 }
 
 void cmd_kv_newer(struct eval *eval)
