@@ -132,6 +132,30 @@ class Following(BlocksTest):
             self.assert_same(client, self.theirs, MARKER)
         self.export.finish()
 
+    def test_changes_arrive_in_one_batch_with_the_unpacking_of_their_keys(self):
+        self.follow(100, **packed.EAGER)
+        client = self.ours
+        client.call("DEL", *KEYS)
+        typed.fill(self.node, 0, None, packed.rows)
+        packed.wait_packed(self.node)
+        self.catch_up(self.export, client, self.theirs)
+
+        self.export.process.send_signal(signal.SIGSTOP)
+        client.call("CONFIG", "SET", "block-after", 600_000)
+
+        def is_unpacked():
+            run(client, [("HLEN", "hash"), ("SCARD", "set"), ("ZCARD", "zset"), ("GETBIT", "string", 9)] * 256)
+            return metric(self.node, "elements") >= 4 * packed.COUNT + len(packed.TEXT) // 16
+
+        wait_until("the keys are unpacked", is_unpacked, 60)
+        typed.fill(self.node, 0, None, packed.changed_rows)
+        self.export.process.send_signal(signal.SIGCONT)
+        self.catch_up(self.export, client, self.theirs)
+        self.assert_same(client, self.theirs, MARKER)
+        for _, read, wanted in packed.changed_rows(None):
+            self.assertEqual(wanted, self.theirs.call(*read))
+        self.export.finish()
+
     def test_random_commands(self):
         self.follow(600)
         rng, client = random.Random(SEED), self.ours

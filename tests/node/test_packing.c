@@ -199,6 +199,31 @@ TEST(packing, a_hot_collection_is_loose)
     end_without_garbage();
 }
 
+TEST(packing, a_hot_string_is_loose_and_keeps_its_size_and_history)
+{
+    begin();
+    (void)run("for i = 300, 1, -1 do redis.call('setbit', 't', i * 4096 - 1, 1) end");
+    EXPECT_TEXT(ask("setrange t 0 text"), ":153600 ");
+    const struct keydir *subkeys = store_keydir(shard()->store, space_of_elements(0));
+    const uint64_t size = keydir_data_size(subkeys);
+    const uint64_t wanted = digest(ask("kv.history t count 1"));
+    pack(100);
+    EXPECT_LT(subkey_count(), 20);
+    const uint64_t revision = newest();
+    const uint64_t wanted_past = digest(ask("kv.get t at %" PRIu64, revision));
+
+    for (const uint64_t end_ms = fixture.now_ms + 6 * PERIOD_MS; fixture.now_ms < end_ms;) {
+        for (uint32_t i = 0; i < 100; i++) post(0, "getbit t 8191");
+        assert_null(strstr(answer(0), ":0"));
+    }
+    EXPECT_EQ(subkey_count(), 300);
+    EXPECT_EQ(keydir_data_size(subkeys), size);
+    EXPECT_TEXT(ask("bitcount t 4 -1"), ":300 ");
+    EXPECT_EQ(digest(ask("kv.history t count 1")), wanted);
+    EXPECT_EQ(digest(ask("kv.get t at %" PRIu64, revision)), wanted_past);
+    end_without_garbage();
+}
+
 TEST(packing, a_manual_compaction_does_not_wait_until_keys_are_idle)
 {
     begin_with(200, 10);

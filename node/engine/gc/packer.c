@@ -17,9 +17,9 @@
 
 /* The value of a key in the queue. */
 struct progress {
-    uint64_t revision; /* Of the key, for which the parts are valid. */
-    uint64_t parts[2]; /* The next one of each section. */
-    uint64_t is_unpacking;
+    uint64_t revision;  /* Of the key, for which the parts are valid. */
+    uint64_t parts[2];  /* The next one of each section. */
+    uint64_t use_count; /* In the period that made the key hot; 0: it is to be packed. */
 };
 
 struct packer {
@@ -90,14 +90,14 @@ static void save_progress(struct packer *packer, const struct progress *progress
 }
 
 static NOINLINE void enqueue(struct packer *packer, uint32_t database, struct slice key,
-                             bool is_unpacking)
+                             uint64_t use_count)
 {
     if (key.size >= KEY_SIZE_MAX) return;
     packer->key.size = 0;
     buf_u8(&packer->key, (uint8_t)database);
     buf_append(&packer->key, key.data, key.size);
-    if (is_unpacking || keydir_find(packer->queue, buf_slice(&packer->key)) == NULL)
-        save_progress(packer, &(struct progress){.is_unpacking = is_unpacking});
+    if (use_count > 0 || keydir_find(packer->queue, buf_slice(&packer->key)) == NULL)
+        save_progress(packer, &(struct progress){.use_count = use_count});
 }
 
 /* Makes the next pass visit the collection @id, even if it is not written again. */
@@ -119,7 +119,7 @@ static void scan_key(void *context, const struct keydir_entry *entry)
         return;
     const uint64_t bit = hash_of(&metadata.id) % DEFERRED_BITS;
     if (index > packer->done_index || (packer->retried[bit / 8] >> bit % 8 & 1) != 0)
-        enqueue(packer, packer->database, keydir_entry_key(entry), false);
+        enqueue(packer, packer->database, keydir_entry_key(entry), 0);
 }
 
 static void scan(const struct shard *shard, struct packer *packer)
@@ -164,7 +164,7 @@ void packer_note_use(const struct eval *eval, struct slice key, const struct met
     if ((count & (count - 1)) != 0 || count < eval->shard->config->block_entry_count) return;
     if ((count >= metadata->count || count >= PACKER_COUNT_MAX) &&
         keydir_data_size(packer->queue) < 8 * QUEUE_SIZE_MAX)
-        enqueue(packer, eval->database, key, true);
+        enqueue(packer, eval->database, key, count);
 }
 
 void packer_force(struct shard *shard)
@@ -251,9 +251,13 @@ static enum packer_outcome visit(struct packer *packer, struct packer_work *work
         block_writer_batch_of(&shard->block_writer, &metadata.id) != 0)
         return PACKER_FAILED;
 
-    if (progress->is_unpacking) {
+    if (progress->use_count > 0) {
         defer(packer, &metadata.id);
-        return has_ranked_blocks(type) ? unpack(packer, work) : PACKER_END;
+        /* A packed string has no size limit, so it needs a use for each chunk however many there are. */
+        const bool is_worthwhile = type == KEY_CHUNKED_STRING
+                                       ? progress->use_count >= metadata.count
+                                       : keyed_block_is_type(type);
+        return is_worthwhile ? unpack(packer, work) : PACKER_END;
     }
     if (has_ranked_blocks(type) && metadata.count > PACKER_COUNT_MAX)
         return metadata.count / 2 > PACKER_COUNT_MAX ? unpack(packer, work) : PACKER_END;

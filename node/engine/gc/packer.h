@@ -2,7 +2,7 @@
  * (docs/internals/decisions/0043-packing.md).
  *
  * Time is divided into periods of block-after. A key is idle if a whole period has passed without a write, and few
- * commands use it. A hash, set or sorted set that becomes hot again is unpacked.
+ * commands use it. A hash, set, sorted set or string that becomes hot again is unpacked.
  *
  *   packer.c          finds the keys, and keeps their progress
  *   packer_plan.c     chooses the blocks and loose subkeys to merge, from the index alone
