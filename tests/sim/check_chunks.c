@@ -21,7 +21,9 @@ static void set(struct check_chunks *chunks, struct slice key, uint64_t offset)
 static struct slice value_of(const struct check_chunks *chunks, const struct keydir_entry *entry)
 {
     if (entry == NULL) return slice_text("");
-    const uint8_t *sized = chunks->bytes.data + get_u64(keydir_info(entry).inline_value.data);
+    const struct keydir_info info = keydir_info(entry);
+    CHECK(info.is_inline);
+    const uint8_t *sized = chunks->bytes.data + get_u64(info.inline_value.data);
     return slice_of(sized + 4, get_u32(sized));
 }
 
