@@ -176,17 +176,19 @@ TEST(slot_share, a_read_that_began_in_isolation_is_checked_again)
 /* The node ends up with the same slots. They have other keys, which no master would report to this client. */
 TEST(slot_share, a_scan_fails_if_placement_rules_change_while_it_waits)
 {
-    struct sim *sim = begin(13);
+    struct sim *sim = begin(12);
     struct sim_session *client = connect_cluster(sim, 1);
     struct sim_host *master = &sim_shard_leader(sim, 2)->host;
     fill(sim);
     EXPECT_TRUE(begins(scenario_call(client, "CLUSTER NODES"), "$"));
     EXPECT_TRUE(begins(scenario_call(client, "SCAN 0 COUNT 1000"), "*2"));
 
+    /* A ping or probe that overtook the scan would reset its channel, and the router would retry it at once. */
     master->held_types = 1u << BUS_CHANNEL;
+    master->held_router = bus_self(sim->nodes[1].core).node;
     sim_session_send(client, "SCAN 0 COUNT 1000");
     sim_run_for(sim, 5);
-    master->held_types = 0; /* Only the scan stays behind. */
+    EXPECT_LT(0, master->held.size);
     scenario_shard_run(sim, "GROUP 0 1 key");
     EXPECT_TEXT(sim_session_receive(client, 100), "");
 

@@ -203,13 +203,15 @@ static struct sim_session *invalidate_during_query(struct sim *sim, uint32_t sha
     /* A real change is noticed after an iteration's commands, so the reply cannot end in the same one. */
     const uint64_t turn = core->stats.turns_total;
     RUN_UNTIL(sim, core->stats.turns_total > turn)
+    /* A router that wakes late would find the reply complete, and have nothing to overtake. */
+    sim_freeze(sim, sim_core(sim, shard, 0)->id, 5);
     core->queries->count -= 1000;
     return cache;
 }
 
 TEST(twopc_tracking, invalidation_overtakes_a_short_reply_in_slices)
 {
-    struct sim *sim = begin(82);
+    struct sim *sim = begin(81);
     struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 2500,
                                                         query_has_begun);
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
@@ -286,11 +288,11 @@ TEST(twopc_tracking, invalidation_overtakes_a_complete_reply_that_fills_its_chan
                       buf_slice(&keys), 1);
         buf_close(&keys);
 
+        /* The channel merges the invalidations that the router has yet to take. */
         bool has_overtaken = false;
         const char *reply = receive(cache);
         for (; starts_with(reply, INVALIDATE); reply = receive(cache))
-            has_overtaken |= starts_with(reply,
-                                         i == 0 ? INVALIDATE "*1\r\n" ONE(q) : INVALIDATE "_");
+            has_overtaken |= strstr(reply, i == 0 ? ONE(q) : INVALIDATE "_") != NULL;
         EXPECT_TRUE(has_overtaken);
         EXPECT_TRUE(starts_with(reply, "$3000000"));
     }

@@ -29,7 +29,10 @@ static bool shard_send(void *context, uint8_t id, const uint8_t *data, uint64_t 
         const struct slice message = reader_sized(&messages);
         const uint32_t type = 1u << message.data[0];
         if ((to->host.lost_types & type) != 0) continue;
-        buf_sized((to->host.held_types & type) != 0 ? &to->host.held : &to->host.inbox, message);
+        const uint64_t router = message.data[1] == 0 ? get_u64(message.data + 3) : 0;
+        const bool is_held = (to->host.held_types & type) != 0 &&
+                             (to->host.held_router == 0 || to->host.held_router == router);
+        buf_sized(is_held ? &to->host.held : &to->host.inbox, message);
     }
     if (to->core != NULL) sim_wake(to->sim, to->id);
     return true;

@@ -17,9 +17,10 @@ struct sim_host {
     bool own_has_directory, copy_has_directory; /* The same for sim_node.own_disk and .copy. */
     bool is_running;                            /* Includes starting and being deleted. */
     bool is_deleting;
-    bool is_stopping;    /* core_stop() was called. */
-    uint32_t lost_types; /* For scenarios: a bit for each enum bus_type that does not arrive. */
-    uint32_t held_types; /* Likewise for those that wait in `held`. */
+    bool is_stopping;     /* core_stop() was called. */
+    uint32_t lost_types;  /* For scenarios: a bit for each enum bus_type that does not arrive. */
+    uint32_t held_types;  /* Likewise for those that wait in `held`. */
+    uint64_t held_router; /* Not 0: only the messages from core 0 of this node wait. */
     struct buf held;
     uint64_t node_id;
     struct sim_handoff *handoffs;
