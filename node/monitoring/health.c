@@ -338,6 +338,13 @@ void health_tick(struct core *core, health_router *router)
     if (health_probe_tick(core, &result)) store_result(health->node, 0, bytes);
     if (core->now_ms >= health->node->round_ms) run_round(core, router);
     health_echo_tick(core);
+    if (core->shard->is_sharded && health->node->round_ms < core->tick_ms)
+        core->tick_ms = health->node->round_ms;
+}
+
+uint64_t health_deadline(const struct core *core)
+{
+    return core->health->node != NULL ? core->health->node->round_ms : UINT64_MAX;
 }
 
 /* ---- results ---------------------------------------------------------------------------------- */

@@ -29,6 +29,9 @@ typedef uint64_t health_router(const struct core *core, uint32_t shard);
 void health_open(struct core *core);
 void health_close(struct core *core);
 void health_tick(struct core *core, health_router *router);
+/* When the next round is due. Its tick must not wait for another event: a message from a throttled thread
+ * would start the probes just when that thread runs. */
+uint64_t health_deadline(const struct core *core);
 /* Handles a HEALTH frame. On ERR_CORRUPT the caller closes the link. */
 enum err health_receive(struct core *core, const struct wire_frame *frame);
 void health_receive_local(struct core *core, const struct bus_message *message);

@@ -638,6 +638,8 @@ FLATTEN uint64_t core_deadline(const struct core *core)
     const bool has_slack = core->shard->is_sharded && core->shard->id == 0 &&
                            core->tick_ms > core->now_ms && may_tick_late(core);
     if (ticking) deadline = earlier(deadline, core->tick_ms + (has_slack ? TICK_MS : 0));
+    if (has_slack && health_deadline(core) >= core->tick_ms)
+        deadline = earlier(deadline, health_deadline(core));
     if (core->outage->look_ms < deadline) deadline = earlier(deadline, outage_deadline(core));
     return deadline;
 }

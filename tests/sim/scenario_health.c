@@ -216,13 +216,25 @@ TEST(health, a_node_with_a_slow_shard_thread_is_avoided)
 {
     for (uint32_t offset = 0; offset < 2; offset++) {
         const uint32_t sick = (begin(2) + offset) % NODES;
-        /* Idle probes are nearly 18 throttling periods apart, and must not all find the thread awake. */
-        sim_run_for(sim, 100);
         throttle(1u << sick, RECOVERY_MS);
         expect_avoided(sick, false);
         EXPECT_TRUE(has_finding("cpu_starved", sick));
         heal_and_end();
     }
+}
+
+/* A round that began with a message from a throttled thread would find that thread running. */
+TEST(health, a_round_begins_on_its_own_timer)
+{
+    (void)begin(2);
+    const struct sim_node *node = &sim->nodes[0];
+    const struct health_node *health = node->core->health->node;
+    for (uint32_t i = 0; i < 10; i++) {
+        const uint64_t due_ms = health->round_ms;
+        sim_run_for(sim, due_ms + 2 - sim_node_now_ms(node));
+        EXPECT_LT(due_ms, health->round_ms);
+    }
+    scenario_end(sim);
 }
 
 TEST(health, idle_threads_are_sampled_as_often_as_a_slow_one_elsewhere)
