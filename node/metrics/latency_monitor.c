@@ -72,7 +72,7 @@ void latency_monitor_turn(struct core *core)
     if (writes->count != latency_monitor->write_count) {
         latency_monitor->write_count = writes->count;
         latency_monitor_add(core, SPIKE_DISK_SYNC, writes->last_us / 1000);
-        if (writes->last_us >= 1000) stalls_record(core, STALL_DISK, writes->last_us / 1000);
+        if (writes->last_us >= 1000) stalls_fsync(core, writes->last_us / 1000);
     }
     if (!leader_in_reach(core)) {
         /* The wait for the first leader after startup is not counted. */

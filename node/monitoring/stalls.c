@@ -75,7 +75,12 @@ bool stalls_is_cpu_starved(const struct core *core)
 void stalls_record(struct core *core, enum stall_cause cause, uint64_t ms)
 {
     if (cause == STALL_CPU) add_cpu_wait(core->stalls, core->now_ms, ms);
-    (void)add_symptom(core, cause, ms); /* These causes have no details. */
+    if (add_symptom(core, cause, ms) && cause == STALL_DISK) core->stalls->is_fsync = false;
+}
+
+void stalls_fsync(struct core *core, uint64_t ms)
+{
+    if (add_symptom(core, STALL_DISK, ms)) core->stalls->is_fsync = true;
 }
 
 void stalls_command(struct core *core, uint64_t ms, const struct stalls_command *command)
@@ -209,7 +214,10 @@ static void put_cause(const struct stalls *stalls, enum stall_cause cause, struc
         buf_printf(text, " ran for %s", duration);
         break;
     case STALL_WORK: buf_printf(text, "one event loop iteration ran for %s", duration); break;
-    case STALL_DISK: buf_printf(text, "the disk took %s for an fsync", duration); break;
+    case STALL_DISK:
+        buf_printf(text, "the disk took %s for %s", duration,
+                   stalls->is_fsync ? "an fsync" : "blocking calls");
+        break;
     case STALL_QUORUM:
         buf_printf(text, "no quorum responded for %s (late: %s)", duration, stalls->late);
         break;

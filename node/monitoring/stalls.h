@@ -46,6 +46,7 @@ struct stalls {
     uint64_t first_ms, last_ms; /* ticks that saw the first and last symptom; 0: none yet */
     /* A symptom is pending, so stalls_tick() must be called even if the node is idle. */
     bool is_open;
+    bool is_fsync; /* The longest STALL_DISK symptom is from stalls_fsync(). */
     char command[32], client[64], client_name[64], trace[TRACEPARENT_SIZE + 1];
     char late[256]; /* names of the late members */
     /* The entry, read round or both for which this node, as leader, awaits a quorum. */
@@ -68,6 +69,8 @@ const char *stalls_name(enum stall_cause cause);
 
 /* Records a delay of @ms that has just ended. */
 void stalls_record(struct core *core, enum stall_cause cause, uint64_t ms);
+/* Like stalls_record(), for a slow fsync of the log, which does not block the event loop. */
+void stalls_fsync(struct core *core, uint64_t ms);
 /* Like stalls_record(), for a slow command. */
 struct stalls_command {
     const char *name, *client, *client_name, *trace;

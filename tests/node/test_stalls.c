@@ -115,7 +115,7 @@ TEST(stalls, the_cause_is_what_explains_the_other_signs)
     fixture_open(&f);
     f.net.log = note;
     said[0] = 0;
-    stalls_record(f.core, STALL_DISK, 2100);
+    stalls_fsync(f.core, 2100);
     core_note_blocked(f.core, 2000, false);
     fixture_run(&f, 1000);
     core_note_blocked(f.core, 600, false); /* That does not. */
@@ -132,7 +132,7 @@ TEST(stalls, the_cause_is_what_explains_the_other_signs)
         said,
         "processor: stall: the process got no CPU time or was stopped for 2 s, the election "
         "timeout is 1 s\n"
-        "disk: stall: the disk took 3 s for an fsync, the election timeout is 1 s\n"
+        "disk: stall: the disk took 3 s for blocking calls, the election timeout is 1 s\n"
         "work: stall: one event loop iteration ran for 700 ms, the election timeout is 1 s\n");
     EXPECT_EQ(core_http(f.core, NULL, "/metrics", &page, &type), 200);
     EXPECT_EQ(core_http(f.core, NULL, "/overview", &page, &type), 200);
