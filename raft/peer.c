@@ -305,11 +305,22 @@ bool peer_send_asked(struct peers *peers, struct peer *peer, uint8_t type, struc
     return true;
 }
 
+void peer_send_ahead(struct peers *peers, struct peer *peer, uint8_t type, struct slice body)
+{
+    CHECK(WIRE_HEADER_SIZE + body.size <= PEER_WHOLE_SIZE_MAX);
+    if (!may_queue(peer)) return;
+    const struct wire_frame frame = handshake_frame(peers, peer->identity.node_id, type);
+    const uint64_t start = wire_begin(&peer->out, &frame);
+    buf_append(&peer->out, body.data, body.size);
+    wire_end(&peer->out, start);
+}
+
 void peer_lane_drop(struct peers *peers, struct peer *peer, uint8_t type)
 {
     struct fragment_lane *lane = peer_lane(peer, type);
     const struct wire_frame frame = handshake_frame(peers, peer->identity.node_id, WIRE_FRAGMENT);
     const uint64_t start = wire_begin(&peer->out, &frame);
+    lane->is_paused = false; /* A paused lane hides the frame that the peer must discard. */
     if (fragment_lane_drop(lane, &peer->out)) {
         wire_end(&peer->out, start);
     } else {

@@ -224,6 +224,8 @@ struct buf *peer_big_begin(struct peers *peers, struct peer *peer, uint8_t type,
 /* A frame whose body begins with @head; the other @rest bytes are asked for when it is their turn. False: dropped. */
 bool peer_send_asked(struct peers *peers, struct peer *peer, uint8_t type, struct slice head,
                      uint64_t rest, uint64_t token);
+/* Like peer_send(), for a small frame that overtakes what is in its lane. */
+void peer_send_ahead(struct peers *peers, struct peer *peer, uint8_t type, struct slice body);
 /* Gives up what is in the lane of @type. */
 void peer_lane_drop(struct peers *peers, struct peer *peer, uint8_t type);
 /* Moves what waits in lanes to the queue, in turns, while that is short. True: it is the turn of @piece, which is

@@ -131,6 +131,34 @@ NOINLINE bool replica_backlog_extend(struct replica *replica, struct peer *peer,
     return true;
 }
 
+/* The fragments of a big entry stand in for the heartbeats behind it. While the disk delays them, a heartbeat for the
+ * entry before it passes the lane. */
+static void keep_alive(struct replica *replica, struct peer *peer)
+{
+    struct replica_big *big = &replica->bigs[peer - replica->peers->list];
+    if (replica->now_ms - big->ms < replica->config.heartbeat_ms || replica_is_stalled(replica))
+        return;
+    CHECK(replica_role(replica) == REPLICA_LEADER);
+    const uint64_t index = fragment_token(peer_lane(peer, WIRE_APPEND)) - 1;
+    const struct message heartbeat = {
+        .type = WIRE_APPEND,
+        .version = replica->sent[peer - replica->peers->list].version,
+        .term = replica->raft.current_term,
+        .prev_index = index,
+        .prev_term = store_term_at(replica->store, index),
+        .commit = replica->raft.commit_index,
+    };
+    if (heartbeat.prev_term == 0) {
+        peer_lane_drop(replica->peers, peer, WIRE_APPEND); /* The log has been compacted since. */
+        return;
+    }
+
+    big->ms = replica->now_ms;
+    replica->scratch.size = 0;
+    message_encode(&heartbeat, &replica->scratch);
+    peer_send_ahead(replica->peers, peer, WIRE_APPEND, buf_slice(&replica->scratch));
+}
+
 NOINLINE void replica_backlog_turn(struct replica *replica)
 {
     replica->has_backlogs = false;
@@ -141,6 +169,7 @@ NOINLINE void replica_backlog_turn(struct replica *replica)
         if (backlog->is_active) refresh(replica, peer);
         if (backlog->is_active) drain(replica, peer);
         if (!store_stream_waits(&backlog->stream)) lane->is_paused = false;
+        if (lane->is_paused) keep_alive(replica, peer);
 
         /* The read-ahead outlasts a rejection, after which libraft usually asks for the same entries. */
         if (!backlog->is_active && !lane->is_paused &&

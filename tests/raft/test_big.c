@@ -215,6 +215,78 @@ TEST(backlog, heartbeats_and_commits_continue_while_reads_hang)
     cluster_end(cluster);
 }
 
+/* Returns a follower that has the first fragments of a big entry, whose rest the leader cannot read. */
+static uint32_t hang_within_entry(struct cluster *cluster, uint32_t leader)
+{
+    struct node *node = &cluster->nodes[leader];
+    const uint32_t other = return_after_absence(cluster, leader);
+    const struct fragment_lane *lane = peer_lane(peers_find(&node->peers, cluster_id(other)),
+                                                 WIRE_APPEND);
+    node->disk.read_delay = 20;
+    for (uint32_t i = 0; i < 5000 && !lane->is_paused; i++) cluster_tick(cluster);
+    node->disk.read_delay = UINT32_MAX;
+    cluster_run(cluster, 50);
+    EXPECT_TRUE(lane->is_paused);
+    EXPECT_LT(0, lane->sent);
+    return other;
+}
+
+TEST(backlog, heartbeats_continue_while_a_read_hangs_within_a_big_entry)
+{
+    struct cluster *cluster = roomy_cluster(10);
+    const uint32_t leader = cluster_leader(cluster);
+    const uint32_t other = hang_within_entry(cluster, leader);
+    for (uint32_t i = 0; i < 10; i++) {
+        cluster_run(cluster, CLUSTER_ELECTION_MS);
+        EXPECT_EQ(replica_leader(replica_of(cluster, other)), cluster_id(leader));
+    }
+
+    cluster->nodes[leader].disk.read_delay = 0;
+    EXPECT_TRUE(cluster_converge(cluster, 2000));
+    EXPECT_LT(cluster->carried_size, 11u * MIB);
+    cluster_end(cluster);
+}
+
+TEST(backlog, a_deposed_leader_cancels_the_entry_that_it_was_reading)
+{
+    struct cluster *cluster = roomy_cluster(11);
+    const uint32_t leader = cluster_leader(cluster);
+    const uint32_t other = hang_within_entry(cluster, leader);
+    const struct fragment_part *part = &cluster->nodes[other].links[leader].parts[FRAGMENT_RAFT];
+    EXPECT_LT(0, part->size);
+    for (uint32_t i = 0; i < 3; i++) cluster->cut[i][leader] = true;
+    cluster_run(cluster, 5 * CLUSTER_ELECTION_MS);
+    EXPECT_TRUE(replica_role(replica_of(cluster, leader)) != REPLICA_LEADER);
+    EXPECT_EQ(part->size, 0);
+
+    cluster_isolate(cluster, leader, false);
+    cluster->nodes[leader].disk.read_delay = 0;
+    EXPECT_TRUE(cluster_converge(cluster, 5000));
+    cluster_end(cluster);
+}
+
+/* The heartbeats match the follower's log, and their commit index is beyond the entries that it must discard. */
+TEST(backlog, heartbeats_do_not_commit_the_entries_of_a_former_leader)
+{
+    struct cluster *cluster = roomy_cluster(12);
+    const uint32_t former = cluster_leader(cluster);
+    uint64_t index = 0;
+    cluster_isolate(cluster, former, true);
+    EXPECT_EQ(cluster_submit(cluster, former, 100, &index), OK);
+    cluster_run(cluster, 5 * CLUSTER_ELECTION_MS);
+    const uint32_t leader = cluster_elect(cluster);
+    cluster_write(cluster, leader, 1000, 10u * KIB);
+
+    cluster->nodes[leader].disk.read_delay = UINT32_MAX;
+    cluster_isolate(cluster, former, false);
+    cluster_run(cluster, 5 * CLUSTER_ELECTION_MS);
+    EXPECT_EQ(replica_leader(replica_of(cluster, former)), cluster_id(leader));
+    EXPECT_EQ(replica_committed(replica_of(cluster, former)), index - 1);
+    cluster->nodes[leader].disk.read_delay = 0;
+    EXPECT_TRUE(cluster_converge(cluster, 5000));
+    cluster_end(cluster);
+}
+
 TEST(backlog, reads_are_background_work_unless_the_quorum_needs_the_follower)
 {
     struct cluster *cluster = roomy_cluster(9);
