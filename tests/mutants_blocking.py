@@ -22,4 +22,25 @@ MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
         "    (void)heartbeat;",
         ["test_big backlog"],
     ),
+    (
+        "blocking: heartbeats wait for a read within a big entry",
+        "raft/replica_backlog.c",
+        "if (lane->is_paused) keep_alive",
+        "if (false) keep_alive",
+        ["test_big backlog"],
+    ),
+    (
+        "blocking: a paused frame is dropped without notice to the peer",
+        "raft/peer.c",
+        "lane->is_paused = false;",
+        "",
+        ["test_big backlog"],
+    ),
+    (
+        "blocking: a forwarded reply precedes its audit record",
+        "node/replication/forwarding/proxy.c",
+        "if (proxy->write_blocked) return;",
+        "",
+        ["test_flushes reply_waits"],
+    ),
 ]

@@ -6,6 +6,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/net.h"
 #include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "raft/peer.h"
 #include "storage/base/json.h"
 
@@ -27,26 +28,41 @@ static struct json begin(struct core *core, const struct session *session, const
     return json;
 }
 
+static void hold(struct core *core, struct session *session, uint64_t number)
+{
+    if (session == NULL) return;
+    session->audit_number = number;
+    session->write_blocked = true;
+    if (list_empty(&session->auditing)) list_append(&core->sessions->auditing, &session->auditing);
+}
+
+void audit_log_expect(struct core *core, struct session *session)
+{
+    if (core->net->audit_log != NULL) hold(core, session, UINT64_MAX);
+}
+
 /* Passes the fields without braces, because the host adds the time. */
-static void end(struct core *core, struct slice outcome, struct json *json)
+static void end(struct core *core, struct session *session, struct slice outcome, struct json *json)
 {
     json_bytes(json, "outcome", outcome);
     buf_u8(json->out, 0);
-    core->net->audit_log(core->net->context, (const char *)json->out->data + 1);
+    const uint64_t number = core->net->audit_log(core->net->context,
+                                                 (const char *)json->out->data + 1);
+    if (number != 0) hold(core, session, number);
     buf_close(json->out);
 }
 
-void audit_log_login(struct core *core, const struct session *session, struct slice name,
+void audit_log_login(struct core *core, struct session *session, struct slice name,
                      const char *method, const char *outcome)
 {
     struct buf out = {0};
     if (core->net->audit_log == NULL) return;
     struct json json = begin(core, session, "login", name, &out);
     json_text(&json, "method", method);
-    end(core, slice_text(outcome), &json);
+    end(core, session, slice_text(outcome), &json);
 }
 
-void audit_log_command(struct core *core, const struct session *session, const char *event,
+void audit_log_command(struct core *core, struct session *session, const char *event,
                        const struct slice *args, uint32_t count, struct slice outcome)
 {
     struct buf out = {0};
@@ -56,11 +72,11 @@ void audit_log_command(struct core *core, const struct session *session, const c
     json_list(&json, "command");
     for (uint32_t i = 0; i < count; i++) json_bytes(&json, NULL, args[i]);
     json_end(&json);
-    end(core, outcome, &json);
+    end(core, session, outcome, &json);
 }
 
-void audit_log_flush(struct core *core, const struct audit_log_flush *flush,
-                     const struct audit_log_points *points)
+void audit_log_flush(struct core *core, struct session *session,
+                     const struct audit_log_flush *flush, const struct audit_log_points *points)
 {
     struct buf out = {0};
     struct slice word;
@@ -80,5 +96,5 @@ void audit_log_flush(struct core *core, const struct audit_log_flush *flush,
     if (flush->time_ms != 0) json_text(&json, "commit_time", points->commit_time);
     json_text(&json, "before", points->before);
     if (flush->time_ms != 0) json_text(&json, "before_time", points->before_time);
-    end(core, slice_text(flush->revision != 0 ? "ok" : "UNCERTAIN"), &json);
+    end(core, session, slice_text(flush->revision != 0 ? "ok" : "UNCERTAIN"), &json);
 }

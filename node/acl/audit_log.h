@@ -1,5 +1,8 @@
 /* audit_log.h - the audit log (option audit): successful and failed logins, and changes to the cluster. Each event is
- * one JSON object; docs/reference/audit-log.md lists the fields. */
+ * one JSON object; docs/reference/audit-log.md lists the fields.
+ *
+ * The host writes records in the background. Until then their session sends no output, so that a crash cannot lose the
+ * record of a command that was answered. */
 #ifndef KV_ACL_AUDIT_LOG_H
 #define KV_ACL_AUDIT_LOG_H
 
@@ -10,10 +13,12 @@
 struct core;
 struct session;
 
-void audit_log_login(struct core *core, const struct session *session, struct slice name,
+/* Blocks the output of @session, which may be NULL, until its next record is written. */
+void audit_log_expect(struct core *core, struct session *session);
+void audit_log_login(struct core *core, struct session *session, struct slice name,
                      const char *method, const char *outcome);
 /* Logs a command as @event. @args must contain no secrets. @session is NULL if the node acted on its own. */
-void audit_log_command(struct core *core, const struct session *session, const char *event,
+void audit_log_command(struct core *core, struct session *session, const char *event,
                        const struct slice *args, uint32_t count, struct slice outcome);
 
 /* A FLUSHALL, FLUSHDB or SWAPDB. Its session may be gone by the time it takes effect. */
@@ -33,7 +38,7 @@ struct audit_log_points {
     char commit[32], commit_time[32];
     char before[32], before_time[32];
 };
-void audit_log_flush(struct core *core, const struct audit_log_flush *flush,
-                     const struct audit_log_points *points);
+void audit_log_flush(struct core *core, struct session *session,
+                     const struct audit_log_flush *flush, const struct audit_log_points *points);
 
 #endif

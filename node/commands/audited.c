@@ -134,7 +134,7 @@ static uint64_t mix(uint64_t hash, struct slice text)
 }
 
 /* Shows the subcommand, its first argument and the shard. The other arguments may be names of keys. */
-static void note_read(struct core *core, const struct session *session, const char *event,
+static void note_read(struct core *core, struct session *session, const char *event,
                       const struct slice *args, uint32_t count, struct slice outcome)
 {
     /* A shard serves the request on behalf of a client's session, which has the record. */
@@ -157,7 +157,7 @@ static void note_read(struct core *core, const struct session *session, const ch
         audit_log_command(core, session, event, shown, shown_count, outcome);
 }
 
-void audited_note(struct core *core, const struct session *session, const struct slice *args,
+void audited_note(struct core *core, struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
     const struct command *command = core->net->audit_log != NULL ? command_find_trusted(args[0])

@@ -22,7 +22,7 @@ void audited_close(struct audited_reads *reads);
 bool audited_is_repeated(struct audited_reads *reads, uint64_t hash, uint64_t now_ms);
 
 /* Call when a CMD_AUDITED command finishes on this node. @reply is empty if it was forwarded to the leader. */
-void audited_note(struct core *core, const struct session *session, const struct slice *args,
+void audited_note(struct core *core, struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply);
 /* Returns whether the argument at @at is a password, or may be a mistyped one. */
 bool audited_is_secret(const struct slice *args, uint32_t at);

@@ -21,8 +21,9 @@
 struct flush {
     struct list all;
     uint64_t term, batch;
-    uint64_t index;  /* Log index of the batch; 0: not known yet. */
-    uint64_t change; /* As in struct batch_flush. */
+    uint64_t session_id; /* Whose reply waits for the record, unless is_resolution. */
+    uint64_t index;      /* Log index of the batch; 0: not known yet. */
+    uint64_t change;     /* As in struct batch_flush. */
     uint32_t ordinal;
     uint32_t first_ordinal; /* Of the first effect of its transaction. */
     uint32_t last_ordinal;  /* Of the last one, or UINT16_MAX for the whole entry (commit.h). */
@@ -55,6 +56,7 @@ static struct flush *create(const struct eval *eval, uint32_t ordinal)
     const struct session *session = eval->session;
     struct flush *flush = mem_zero(sizeof *flush);
     struct audit_log_flush *line = &flush->line;
+    flush->session_id = session->id;
     flush->term = eval->shard->term;
     flush->batch = eval->shard->batches.open->number;
     flush->ordinal = flush->first_ordinal = ordinal;
@@ -236,6 +238,16 @@ static void format_time(uint64_t ms, char *text, size_t size)
     (void)snprintf(text + used, size - used, ".%03uZ", (uint32_t)(ms % 1000));
 }
 
+/* Returns NULL if no reply waits for @flush. */
+static struct session *session_of(struct core *core, const struct flush *flush)
+{
+    if (flush->is_resolution) return NULL;
+    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
+        if (proxy->id == flush->session_id) return proxy;
+    }
+    return sessions_find(core, flush->session_id);
+}
+
 static void report(struct core *core, struct flush *flush, bool is_certain)
 {
     struct audit_log_flush *line = &flush->line;
@@ -253,7 +265,7 @@ static void report(struct core *core, struct flush *flush, bool is_certain)
         format_time(line->time_ms - 1, points.before_time, sizeof points.before_time);
     }
     write_log_line(core, line, &points);
-    audit_log_flush(core, line, &points);
+    audit_log_flush(core, session_of(core, flush), line, &points);
     record_event(core, line, &points);
 }
 
@@ -277,19 +289,24 @@ bool flushes_report(struct core *core)
 {
     struct store *store = core->shard->store;
     const uint64_t applied = store_applied_index(store);
+    bool is_reading = false;
     LIST_EACH(struct flush, flush, &core->flushes->confirmed, all) {
         if (!find_index(&core->shard->batches, flush)) break;
         if (flush->index <= applied) {
             /* The term is unknown if a snapshot has replaced the entry. */
             const uint64_t term = store_term_at(store, flush->index);
-            if (term == flush->term && !flush->is_resolution &&
-                !commit_entry_time(store, flush->index, &flush->line.time_ms))
-                return false;
+            if (term == flush->term && !flush->is_resolution && !is_reading)
+                is_reading = !commit_entry_time(store, flush->index, &flush->line.time_ms);
+            /* Later flushes wait too, but must get their index before their batch is retired. */
+            if (is_reading) {
+                if (term == flush->term) audit_log_expect(core, session_of(core, flush));
+                continue;
+            }
             if (term == flush->term || term == 0) report(core, flush, term != 0);
         } else if (store_term_at(store, applied) <= flush->term) {
             break; /* The entry can still be committed. */
         }
         drop(flush);
     }
-    return true;
+    return !is_reading;
 }

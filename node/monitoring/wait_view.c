@@ -57,7 +57,9 @@ static enum wait_reason reason_of_input(const struct session *session)
 struct wait_event wait_view_current(const struct core *core, const struct session *session)
 {
     struct wait_event event = {.reason = WAIT_NONE};
-    if (session->write_blocked && !session->departure.is_reset) {
+    if (session->audit_number != 0) {
+        event.reason = WAIT_AUDIT;
+    } else if (session->write_blocked && !session->departure.is_reset) {
         event.reason = WAIT_CLIENT_OUTPUT;
     } else if (session_has_queued_reply(session)) {
         event.reason = reason_of_reply(core->shard, session);

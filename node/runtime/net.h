@@ -94,11 +94,12 @@ struct net {
     void (*log_level)(void *context, int level);
     /* Users. The host keeps @job until it is done. */
     void (*hash)(void *context, struct password_work *job);
-    /* These may be NULL: what nobody can guess; an event for the audit log, as fields of a JSON object; memory holds
-     * secrets from here on. */
+    /* These may be NULL: what nobody can guess; memory holds secrets from here on. */
     void (*random)(void *context, uint8_t *bytes, uint64_t size);
-    void (*audit_log)(void *context, const char *fields);
     void (*keep_secret)(void *context);
+    /* Queues an audit record, as fields of a JSON object. Returns its number for core_note_audited(), or always 0
+     * if the host writes synchronously. May be NULL. */
+    uint64_t (*audit_log)(void *context, const char *fields);
     /* Reads aclfile again; may be NULL. @ticket is 0 at first. ERR_AGAIN: call again later with the same @ticket, or
      * give up. Other errors come with a @message. */
     enum err (*load_users)(void *context, uint64_t *ticket, char *message);

@@ -228,7 +228,7 @@ static bool all_answered(const struct core *core)
     if (replies_await_invalidations(core) || !router_is_idle(core) || !handoff_is_idle(core))
         return false;
     return list_empty(&core->sessions->waiting) && list_empty(&core->forwarding->sessions) &&
-           list_empty(&core->sessions->dirty);
+           list_empty(&core->sessions->dirty) && list_empty(&core->sessions->auditing);
 }
 
 static bool is_parting(const struct core *core)

@@ -159,6 +159,8 @@ int core_http(struct core *core, const struct user *user, const char *path, stru
 void core_note_busy(struct core *core, uint64_t us);
 /* The main thread stalled for @ms while it had work: it waited for the disk or the kernel, or got no CPU time. */
 void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk);
+/* The records of net.audit_log() up to @number are written. */
+void core_note_audited(struct core *core, uint64_t number);
 void core_check(const struct core *core);
 
 #endif

@@ -48,6 +48,7 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     kvlock_init(core->kvlocks);
     blocking_init(core->blocking);
     relay_init(core->relay);
+    list_init(&core->sessions->auditing);
     flushes_init(core->flushes);
     commandstats_open(core->commandstats);
     core->stalls = stalls_create();

@@ -131,10 +131,26 @@ void core_client_bytes(struct core *core, struct session *session, const uint8_t
 
 void core_client_writable(struct core *core, struct session *session)
 {
+    if (session->audit_number != 0) return;
     session->write_blocked = false;
     replies_resume(core, session);
     sessions_mark_dirty(core, session);
     sessions_mark_ready(core, session);
+}
+
+void core_note_audited(struct core *core, uint64_t number)
+{
+    LIST_EACH(struct session, session, &core->sessions->auditing, auditing) {
+        if (session->audit_number > number) continue;
+        session->audit_number = 0;
+        list_remove(&session->auditing);
+        if (sessions_find(core, session->id) != session) {
+            session->write_blocked = false; /* It has no connection of its own. */
+            core->proxies->replies_wait = true;
+        } else if (!session->departure.is_reset) {
+            core_client_writable(core, session);
+        }
+    }
 }
 
 void core_client_eof(struct core *core, struct session *session)

@@ -21,6 +21,7 @@ struct http_login {
     struct buf name, plain;
     struct http_login_credentials *tolerated; /* NULL: a wrong password is a failure. */
     struct http_login_credentials given;
+    bool is_rejected, is_accepted; /* The response waits for the audit record. */
 };
 
 static struct slice or_default(struct slice name)
@@ -137,9 +138,9 @@ static void audit(const struct http_login *login, struct http_login_audited *aud
     audit_log_login(login->core, login->session, name, METHOD, "ok");
 }
 
-enum authenticate_result http_login_run(struct http_login *login,
-                                        struct http_login_audited *audited,
-                                        const struct user **user)
+static enum authenticate_result check_password(struct http_login *login,
+                                               struct http_login_audited *audited,
+                                               const struct user **user)
 {
     struct core *core = login->core;
     struct session *session = login->session;
@@ -154,8 +155,22 @@ enum authenticate_result http_login_run(struct http_login *login,
 
     login_set(core, session, *user, LOGIN_AUTHENTICATED);
     CHECK(session->user == *user);
-    audit(login, audited);
+    if (!login->is_accepted) audit(login, audited);
+    login->is_accepted = true;
+    session->head.access.paid = 0; /* The rate limiters have been refunded. */
     return AUTHENTICATE_OK;
+}
+
+enum authenticate_result http_login_run(struct http_login *login,
+                                        struct http_login_audited *audited,
+                                        const struct user **user)
+{
+    if (login->session->audit_number != 0) return AUTHENTICATE_LATER;
+    /* A success is checked again after its record, because the user may have changed meanwhile. */
+    if (login->is_rejected) return AUTHENTICATE_WRONG;
+    const enum authenticate_result result = check_password(login, audited, user);
+    login->is_rejected = result == AUTHENTICATE_WRONG;
+    return login->session->audit_number != 0 ? AUTHENTICATE_LATER : result;
 }
 
 bool http_login_permits(struct http_login *login, const char *path, struct buf *why)

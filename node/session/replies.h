@@ -1,4 +1,5 @@
-/* replies.h - the ordered queue of a session's output. Nothing else keeps a reply or a push message from its client.
+/* replies.h - the ordered queue of a session's output. Nothing else keeps a reply or a push message from its client,
+ * except that an unwritten audit record blocks the connection like a full socket (node/acl/audit_log.h).
  *
  * Each entry records where a reply ends in session.out, and the conditions for sending it. Entries leave in order:
  *

@@ -29,6 +29,7 @@ struct session *session_create(enum session_kind kind, uint64_t id, void *connec
     list_init(&session->all);
     list_init(&session->ready);
     list_init(&session->dirty);
+    list_init(&session->auditing);
     list_init(&session->waiting);
     list_init(&session->large_input);
     list_init(&session->replies.holding);
@@ -254,6 +255,7 @@ void session_sent(struct session *session, uint64_t size)
 
 void session_check(const struct session *session)
 {
+    if (session->audit_number != 0) CHECK(session->write_blocked);
     CHECK(session->out_base <= session->sent);
     CHECK(session->sent <= session->released);
     replies_check(session);
@@ -267,6 +269,7 @@ void session_check(const struct session *session)
 
 void session_free(struct session *session)
 {
+    list_remove(&session->auditing);
     list_remove(&session->all);
     list_remove(&session->ready);
     session->is_parked = false;

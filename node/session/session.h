@@ -83,7 +83,7 @@ struct session {
     bool closing;     /* It runs no more commands, and closes once all output is sent. */
     bool is_eof;      /* The client has half-closed: close once all commands are answered. */
     bool is_parked;
-    bool write_blocked; /* The socket accepted less than was offered. */
+    bool write_blocked; /* The socket accepted less than was offered, or see audit_number. */
     bool paused;        /* The host has stopped reading from the socket. */
     uint64_t opened_ms;
     uint64_t active_ms;          /* The last byte in or out. */
@@ -131,6 +131,9 @@ struct session {
     struct session_proxy proxy;
     struct departure departure;
     struct wait_state wait;
+    /* The audit record that must be written before any more output is sent; 0: none. It implies write_blocked. */
+    uint64_t audit_number;
+    struct list auditing;
 };
 
 /* Fast commands are assumed to take less than this, so only a sample of them is timed. */

@@ -40,6 +40,8 @@ struct sessions {
     uint64_t client_sequence; /* Of the newest client ID. */
     struct wait_total waits[WAIT_REASON_COUNT];
     uint64_t sampled_ms; /* When they were last sampled. */
+    struct list
+        auditing; /* Sessions of any kind that await an audit record, by session.auditing. */
 };
 
 /* The sessions of other nodes that this node serves as the leader (node/replication/forwarding/proxy.h). Arrays are per

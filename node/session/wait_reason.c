@@ -54,6 +54,7 @@ static const struct wait_rule rules[WAIT_REASON_COUNT] = {
     RULE(CLIENT_PAUSE, "client_pause", ALWAYS, false, CLIENT, NULL),
     RULE(CLIENT_INPUT, "client_input", NEVER, false, CLIENT, NULL),
     RULE(CLIENT_OUTPUT, "client_output", READS, false, CLIENT, NULL),
+    RULE(AUDIT, "audit", NEVER, true, NONE, "Check the disk or the reader of the audit log."),
 };
 
 const struct wait_rule *wait_rule_of(enum wait_reason reason)

@@ -41,6 +41,7 @@ enum wait_reason {
     WAIT_CLIENT_PAUSE,
     WAIT_CLIENT_INPUT,
     WAIT_CLIENT_OUTPUT,
+    WAIT_AUDIT,
     WAIT_REASON_COUNT,
 };
 

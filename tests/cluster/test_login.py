@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A cluster that needs a log-in stays closed whatever happens to its nodes, keeps its secrets, and says who did what."""
 
+import base64
 import contextlib
 import errno
 import json
@@ -318,19 +319,38 @@ class Audit(unittest.TestCase):
             # The key was set by the same log entry as the last flush, and later.
             self.assertIn(client.call("KV.GET", "k")[1] - recorded()[-1]["revision"], range(1, 100))
 
-    def test_a_hung_audit_file_delays_no_client_and_loses_no_line(self):
-        with Cluster(1, start=False, requirepass=ROOT) as cluster:
-            node = cluster.nodes[0]
-            faults = faultio.Faults(node)
-            node.options["audit"] = path = pathlib.Path(f"{node.data}.audit")
-            node.start(environment=faults.environment)
-            wait_for(node, (ROOT,), "OK", "SET", "k", 1)
-            faults.arm(faultio.WRITE, faultio.HANG, name=".audit")
-            for number in range(3):
-                self.assertEqual("OK", as_user(node, (ROOT,), "ACL", "SETUSER", f"late{number}"))
-            self.assertNotIn("late0", path.read_text())
-            faults.disarm()
-            wait_until("the lines are written", lambda: all(f"late{n}" in path.read_text() for n in range(3)))
+    def test_a_hung_audit_file_delays_only_the_replies_that_it_must_record(self):
+        basic = "GET /overview HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic {}\r\n\r\n"
+        commands = [("ACL", "SETUSER", "late"), ("AUTH", ROOT), ("FLUSHDB",)]
+        for threads in (1, 2):
+            cluster = Cluster(1, start=False, requirepass=ROOT, http_password=SECRET, io_threads=threads)
+            with cluster, contextlib.ExitStack() as stack:
+                node = cluster.nodes[0]
+                faults = faultio.Faults(node)
+                node.options["audit"] = path = pathlib.Path(f"{node.data}.audit")
+                node.start(environment=faults.environment)
+                wait_for(node, (ROOT,), "OK", "SET", "k", 1)
+                other, *clients = (stack.enter_context(node.client()) for _ in range(4))
+                for client in (other, *clients):
+                    client.call("AUTH", ROOT)
+                browsers = [stack.enter_context(Client(node.http_port)) for _ in range(2)]
+
+                faults.arm(faultio.WRITE, faultio.HANG, name=".audit")
+                stack.callback(faults.disarm)
+                with node.client() as departed:
+                    departed.send("AUTH", ROOT)
+                for client, command in zip(clients, commands, strict=True):
+                    client.send(*command)
+                for browser, password in zip(browsers, (ROOT, "wrong"), strict=True):
+                    browser.send_raw(basic.format(base64.b64encode(f"default:{password}".encode()).decode()).encode())
+                self.assertEqual([], select.select([client.socket for client in clients + browsers], [], [], 0.5)[0])
+                self.assertEqual("OK", other.call("SET", "k", 2))
+                self.assertIn(b"wait=audit", other.call("CLIENT", "LIST"))
+
+                faults.disarm()
+                self.assertEqual(["OK"] * 3, [client.read() for client in clients])
+                self.assertEqual([b"HTTP/1.1 200", b"HTTP/1.1 401"], [browser.socket.recv(12) for browser in browsers])
+                self.assertEqual([1, 1, 2], [path.read_text().count(text) for text in ('"late"', '"FLUSHDB"', '"http"')])
 
     def test_lines_that_a_full_disk_refuses_go_to_the_log(self):
         with Cluster(1, start=False, audit="/dev/full", requirepass=ROOT) as cluster:

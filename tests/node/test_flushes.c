@@ -8,15 +8,17 @@
 
 static struct recorded {
     uint32_t count;
+    bool is_queued; /* The test calls core_note_audited(). */
     char last[512];
 } audit;
 
-static void keep_audit_line(void *context, const char *line)
+static uint64_t keep_audit_line(void *context, const char *line)
 {
     (void)context;
-    if (strstr(line, "\"flush\"") == NULL) return;
+    if (strstr(line, "\"flush\"") == NULL) return 0;
     audit.count++;
     (void)snprintf(audit.last, sizeof audit.last, "%s", line);
+    return audit.is_queued ? audit.count : 0;
 }
 
 static uint64_t number_after(const char *text, const char *prefix)
@@ -47,6 +49,25 @@ static void open_audited(struct trio *trio)
         trio->members[at].net.audit_log = keep_audit_line;
         trio->members[at].config.entry_effects_max = 100;
     }
+}
+
+TEST(flushes, reply_waits_for_the_audit_record)
+{
+    struct trio trio;
+    open_audited(&trio);
+    audit.is_queued = true;
+    for (int at = 0; at < 2; at++) {
+        EXPECT_TEXT(trio_ask(&trio, 2, "SET k 1\r\n", 100), "+OK\r\n");
+        EXPECT_TEXT(trio_ask(&trio, at, "FLUSHALL\r\nPING\r\n", 100), "");
+        core_note_audited(trio.members[0].core, audit.count - 1);
+        EXPECT_TEXT(trio_ask(&trio, 2, "EXISTS k\r\n", 15000), ":0\r\n");
+        EXPECT_TEXT(heard(&trio, at), "");
+
+        core_note_audited(trio.members[0].core, audit.count);
+        trio_run(&trio, 100);
+        EXPECT_TEXT(heard(&trio, at), "+OK\r\n+PONG\r\n");
+    }
+    trio_close(&trio);
 }
 
 TEST(flushes, revision_before_precedes_the_whole_transaction)

@@ -385,10 +385,11 @@ TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
 
 static struct buf audit_lines;
 
-static void keep_audit_line(void *context, const char *line)
+static uint64_t keep_audit_line(void *context, const char *line)
 {
     (void)context;
     if (strstr(line, "\"flush\"") != NULL) buf_text(&audit_lines, line);
+    return 0;
 }
 
 TEST(users, flush_without_a_quorum_is_not_recorded_as_done)

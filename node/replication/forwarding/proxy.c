@@ -303,6 +303,7 @@ static bool send_replies(struct core *core, struct session *proxy, uint32_t coun
 
 void proxy_release(struct core *core, struct session *proxy, uint64_t retired, uint64_t confirmed)
 {
+    if (proxy->write_blocked) return;
     for (;;) {
         const uint32_t count = releasable(proxy, retired, confirmed);
         if (count == 0) return;

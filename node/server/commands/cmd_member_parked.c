@@ -48,8 +48,8 @@ static uint64_t find_moved(const struct core *core, const struct slice *args, ui
     return find_member(core->peers, args[2]);
 }
 
-static void announce_move(struct core *core, const struct session *session,
-                          const struct slice *args, uint32_t count)
+static void announce_move(struct core *core, struct session *session, const struct slice *args,
+                          uint32_t count)
 {
     const uint64_t node_id = find_moved(core, args, count);
     if (node_id == 0 || core->now_ms < core->peering->announce_ms) return;

@@ -13,16 +13,15 @@
 #include "storage/base/check.h"
 
 #define QUEUE_SIZE_MAX (4u * MIB)
-#define START_WAIT_MS 100u /* For the writer to get a CPU. */
-#define WRITE_WAIT_MS 2u   /* For a write that only reaches the page cache. */
-#define EXIT_WAIT_MS 2000u
+#define WAIT_MS 2000u
 
 /* The lines on their way to the writer thread. */
 static struct {
     pthread_mutex_t mutex;
     uv_cond_t changed;
     struct buf lines;
-    uint64_t queued_count, taken_count, written_count;
+    uint64_t queued_count, written_count;
+    struct list waiters;
     bool has_writer;
 } queue = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
@@ -74,6 +73,17 @@ static void write_line(struct slice line)
     (void)pthread_mutex_unlock(&lock);
 }
 
+/* The caller holds the mutex. */
+static void note_written(uint64_t count)
+{
+    queue.written_count = count;
+    uv_cond_broadcast(&queue.changed);
+    LIST_EACH(struct host_audit_log_waiter, waiter, &queue.waiters, link) {
+        (void)uv_async_send(&waiter->async);
+        if (waiter->number <= count) list_remove(&waiter->link);
+    }
+}
+
 static void run_writer(void *unused)
 {
     (void)unused;
@@ -82,7 +92,7 @@ static void run_writer(void *unused)
         while (queue.lines.size == 0) uv_cond_wait(&queue.changed, &queue.mutex);
         struct buf lines = queue.lines;
         queue.lines = (struct buf){0};
-        queue.taken_count = queue.queued_count;
+        const uint64_t count = queue.queued_count;
         (void)pthread_mutex_unlock(&queue.mutex);
 
         host_watchdog_set(HOST_OPTIONAL);
@@ -92,60 +102,70 @@ static void run_writer(void *unused)
         buf_close(&lines);
 
         (void)pthread_mutex_lock(&queue.mutex);
-        queue.written_count = queue.taken_count;
-        uv_cond_broadcast(&queue.changed);
+        note_written(count);
     }
 }
 
-/* Waits until @count lines are written, or for @limit_ms. The caller holds the mutex. */
-static void await_written(uint64_t count, uint64_t limit_ms)
-{
-    const uint64_t end_ns = uv_hrtime() + limit_ms * 1000000;
-    for (uint64_t now_ns; queue.written_count < count && (now_ns = uv_hrtime()) < end_ns;)
-        (void)uv_cond_timedwait(&queue.changed, &queue.mutex, end_ns - now_ns);
-}
-
-static void flush_at_exit(void)
+static void await_queued(void)
 {
     (void)pthread_mutex_lock(&queue.mutex);
-    await_written(queue.queued_count, EXIT_WAIT_MS);
+    const uint64_t end_ns = uv_hrtime() + WAIT_MS * UINT64_C(1000000);
+    for (uint64_t now_ns;
+         queue.written_count < queue.queued_count && (now_ns = uv_hrtime()) < end_ns;)
+        (void)uv_cond_timedwait(&queue.changed, &queue.mutex, end_ns - now_ns);
     (void)pthread_mutex_unlock(&queue.mutex);
 }
 
 static void start_writer(void)
 {
     uv_thread_t thread;
+    list_init(&queue.waiters);
     CHECK(uv_cond_init(&queue.changed) == 0);
     if (host_thread_create(&thread, "audit", HOST_THREAD_DISK_STACK_SIZE, run_writer, NULL) != 0)
         return;
     (void)pthread_detach(thread);
-    (void)atexit(flush_at_exit);
+    (void)atexit(await_queued);
     queue.has_writer = true;
 }
 
-/* Returns false if the queue is full. */
-static bool enqueue(struct slice line)
+static uint64_t enqueue(struct slice line, struct host_audit_log_waiter *waiter)
 {
+    if (!queue.has_writer) write_line(line);
     (void)pthread_mutex_lock(&queue.mutex);
     const bool fits = queue.lines.size < QUEUE_SIZE_MAX;
-    bool waits = queue.written_count == queue.queued_count;
-    if (fits) {
+    const uint64_t number = ++queue.queued_count;
+    if (waiter != NULL) {
+        waiter->number = number;
+        if (list_empty(&waiter->link)) list_append(&queue.waiters, &waiter->link);
+    }
+    if (!queue.has_writer) {
+        note_written(number);
+    } else if (fits) {
         buf_sized(&queue.lines, line);
-        queue.queued_count++;
         uv_cond_broadcast(&queue.changed);
     }
-
-    /* While the disk keeps up, a record is written before the reply to its command, and survives a crash. */
-    const uint64_t count = queue.queued_count;
-    for (uint32_t waited_ms = 0; waits && waited_ms < START_WAIT_MS; waited_ms += WRITE_WAIT_MS) {
-        waits = queue.taken_count < count;
-        await_written(count, WRITE_WAIT_MS);
-    }
     (void)pthread_mutex_unlock(&queue.mutex);
-    return fits;
+
+    if (!fits) (void)write_all(STDERR_FILENO, line); /* There is no other place for it. */
+    return number;
 }
 
-void host_audit_log_write(const char *fields)
+uint64_t host_audit_log_written(void)
+{
+    (void)pthread_mutex_lock(&queue.mutex);
+    const uint64_t count = queue.written_count;
+    (void)pthread_mutex_unlock(&queue.mutex);
+    return count;
+}
+
+void host_audit_log_cancel(struct host_audit_log_waiter *waiter)
+{
+    (void)pthread_mutex_lock(&queue.mutex);
+    list_remove(&waiter->link);
+    (void)pthread_mutex_unlock(&queue.mutex);
+}
+
+uint64_t host_audit_log_write(const char *fields, struct host_audit_log_waiter *waiter)
 {
     char stamp[32] = "";
     struct timespec now = {0};
@@ -158,10 +178,8 @@ void host_audit_log_write(const char *fields)
 
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     (void)pthread_once(&once, start_writer);
-    if (!queue.has_writer) {
-        write_line(buf_slice(&line));
-    } else if (!enqueue(buf_slice(&line))) {
-        (void)write_all(STDERR_FILENO, buf_slice(&line)); /* There is no other place for it. */
-    }
+    const uint64_t number = enqueue(buf_slice(&line), waiter);
     buf_close(&line);
+    if (waiter == NULL) await_queued();
+    return number;
 }

@@ -225,19 +225,12 @@ static void random_bytes(void *context, uint8_t *bytes, uint64_t size)
     randombytes_buf(bytes, size);
 }
 
-static void audit_log(void *context, const char *fields)
-{
-    (void)context;
-    host_audit_log_write(fields);
-}
-
 void host_auth_bind(struct net *net)
 {
     net->hash = hash;
     net->random = random_bytes;
     net->keep_secret = disable_dumps;
     net->load_users = load_users;
-    net->audit_log = auth.config->audit[0] != 0 ? audit_log : NULL;
 }
 
 /* ---- startup ---------------------------------------------------------------------------------------------- */

@@ -117,6 +117,20 @@ static bool net_shard_send(void *context, uint8_t id, const uint8_t *data, uint6
     return id < SHARDS_MAX && host_mailbox_send(&host->shared->mailboxes[id], mail);
 }
 
+/* ---- the audit log -------------------------------------------------------------------------------------- */
+
+static uint64_t net_audit_log(void *context, const char *fields)
+{
+    struct host_core *host = context;
+    return host_audit_log_write(fields, &host->audit);
+}
+
+static void on_audited(uv_async_t *async)
+{
+    const struct host_core *host = async->data;
+    if (host->core != NULL) core_note_audited(host->core, host_audit_log_written());
+}
+
 /* ---- the turn ------------------------------------------------------------------------------------------- */
 
 static void turn(struct host_core *host);
@@ -284,12 +298,15 @@ int host_core_init(struct host_core *host, uint8_t id, struct config *config,
     host->net.net.stuck_thread_count = host_watchdog_stuck_count;
     host_hash_start(&host->net.hash, &host->loop);
     host_auth_bind(&host->net.net);
+    host->net.net.audit_log = config->audit[0] != 0 ? net_audit_log : NULL;
+    list_init(&host->audit.link);
+    CHECK(uv_async_init(&host->loop, &host->audit.async, on_audited) == 0);
     CHECK(uv_timer_init(&host->loop, &host->timer) == 0);
     CHECK(uv_timer_init(&host->loop, &host->watchdog_timer) == 0);
     CHECK(uv_check_init(&host->loop, &host->check) == 0);
     CHECK(uv_idle_init(&host->loop, &host->idle) == 0);
     CHECK(uv_prepare_init(&host->loop, &host->prepare) == 0);
-    host->prepare.data = host->timer.data = host->check.data = host;
+    host->prepare.data = host->timer.data = host->check.data = host->audit.async.data = host;
     return 0;
 }
 
@@ -376,6 +393,8 @@ void host_core_stop(struct host_core *host)
     host_net_close(&host->net);
     if (host->mailbox != NULL) host_mailbox_close(host->mailbox);
     host_shared_report(host->shared, &host->usage, (struct host_usage){0});
+    host_audit_log_cancel(&host->audit);
+    uv_close((uv_handle_t *)&host->audit.async, NULL);
     uv_close((uv_handle_t *)&host->prepare, NULL);
     uv_close((uv_handle_t *)&host->check, NULL);
     uv_close((uv_handle_t *)&host->timer, NULL);

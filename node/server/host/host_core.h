@@ -4,6 +4,7 @@
 #ifndef KV_SERVER_HOST_HOST_CORE_H
 #define KV_SERVER_HOST_HOST_CORE_H
 
+#include "node/server/host/host_audit_log.h"
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_keys.h"
 #include "node/server/host/host_net.h"
@@ -28,6 +29,7 @@ struct host_core {
     struct host_certs certs;
     struct host_keys keys; /* Only of core 0. */
     struct host_poll poll;
+    struct host_audit_log_waiter audit;
     struct core *core;
     uv_prepare_t prepare;
     uv_check_t check;

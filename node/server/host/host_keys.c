@@ -158,7 +158,8 @@ static void audit(const struct key_poller *poller, const struct attempt *attempt
     json_text(&json, "outcome", outcomes[attempt->problem]);
 
     buf_u8(&out, 0);
-    host_audit_log_write((const char *)out.data + 1); /* The writer adds the braces. */
+    /* The writer adds the braces. The call waits for the write. */
+    (void)host_audit_log_write((const char *)out.data + 1, NULL);
     buf_close(&out);
 }
 

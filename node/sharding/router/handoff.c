@@ -322,7 +322,7 @@ static void return_socket(struct core *core, struct handoff *handoff)
     keep_input(core, session, report.begun_size);
     session->client.handoff = NULL;
     destroy(handoff);
-    session->write_blocked = false;
+    session->write_blocked = session->audit_number != 0;
     sessions_mark_dirty(core, session);
     sessions_mark_ready(core, session);
     core->more = true;
