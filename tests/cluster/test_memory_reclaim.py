@@ -5,6 +5,7 @@ import re
 import time
 import unittest
 
+import faultio
 import harness
 from clockio import Clock
 from harness import Cluster, ReplyError, wait_until
@@ -24,7 +25,9 @@ class Reclaim(unittest.TestCase):
         self.cluster = self.enterContext(kind(1, start=False, memory_limit="128mb", segment_size=None, election_timeout=3000, **options))
         (node,) = self.cluster.nodes
         self.clock = Clock(node)
-        node.environment = self.clock.environment
+        self.faults = faultio.Faults(node)
+        node.environment = {**self.clock.environment, **self.faults.environment,
+                            "LD_PRELOAD": f"{faultio.library('clockio')} {faultio.library()}"}
         self.client = self.enterContext(self.cluster.start().nodes[0].client(PATIENCE))
         self.deadline = int(time.time()) + HOUR
         self.client.call("SET", "witness", 1, "EXAT", self.deadline)
@@ -90,6 +93,20 @@ class Reclaim(unittest.TestCase):
         wait_until("the keys have expired", lambda: not self.client.call("EXISTS", "0" * 91), PATIENCE, 0.001)
         # Shards report their expired keys to each other every 50 ms. The deletion takes much longer.
         self.assertEqual(self.client.pipeline([("BLPOP", "pause", "0.15"), ("SELECT", 0), ("SET", "new", 1)])[-1], "OK")
+
+    def test_the_budget_of_a_split_database(self):
+        self.start(ShardedCluster, shards=2, split=[0])
+        # The tags a and b are in different halves of the slots.
+        script = "for n = ARGV[1], ARGV[1] + 499 do redis.call('SET', KEYS[1] .. n, 1, 'EXAT', ARGV[2]) end"
+        for first in range(0, 100_000, 500):
+            self.client.call("EVAL", script, 1, "{a}", first, self.deadline)
+        self.client.call("SET", "{b}live", "x" * 100)
+        self.client.call("KV.BUDGET", 0, "MAXBYTES", 10_000)
+        wait_until("the budget applies", lambda: "OOM" in str(self.client.pipeline([("APPEND", "{b}", 1)])), PATIENCE)
+        self.faults.delay(200)  # The deletion takes several fsyncs, and so outlasts the report to the other shard.
+        self.clock.set_ahead(HOUR + 1)
+        wait_until("the keys have expired", lambda: int(self.client.call("TIME")[0]) >= self.deadline, PATIENCE, 0.001)
+        self.assertEqual(self.client.pipeline([("BLPOP", "{b}pause", "0.3"), ("SET", "{b}new", 1)])[-1], "OK")
 
     def test_no_live_key_is_evicted(self):
         self.start(max_index_memory="20mb")

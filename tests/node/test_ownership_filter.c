@@ -137,6 +137,50 @@ TEST(ownership_filter, a_shard_may_use_what_the_others_leave_of_a_budget)
     end();
 }
 
+/* The other shard alone exceeds the budget. Release 0.5 omits the @expired_size. */
+static void report_full(const uint64_t *expired_size)
+{
+    uint8_t body[(11 + 8) * SPACE_DATABASES] = {[10] = BUDGET_NOEVICTION};
+    put_u64(body, 5000);
+    put_u16(body + 8, SLOT_COUNT / 2);
+    if (expired_size != NULL) put_u64(body + 11 * SPACE_DATABASES, *expired_size);
+    (void)control_budget_turn(fixture.core); /* The test needs no deadline. */
+    EXPECT_TRUE(control_budget_receive(
+        fixture.core, (struct bus_address){2, OTHER_SHARD}, CONTROL_BUDGET,
+        slice_of(body, expired_size != NULL ? sizeof body : 11 * SPACE_DATABASES)));
+    (void)control_budget_turn(fixture.core); /* Likewise. */
+    EXPECT_TRUE(eviction_is_full(&shard()->eviction, 0));
+}
+
+TEST(ownership_filter, the_shards_of_a_budget_count_each_others_expired_keys)
+{
+    begin();
+    repeat("b", 10, "r('set', '{b}' .. i, 1, 'ex', 100)");
+    split();
+    release(UPPER);
+    EXPECT_TEXT(ask("kv.budget 0 maxbytes 4000"), "+OK ");
+    struct shard_map *map = fixture.core->sharding->map = mem_zero(sizeof *map);
+    map->shards[OTHER_SHARD].state = SHARD_ACTIVE;
+
+    report_full(&(uint64_t){3000});
+    EXPECT_TRUE(reclaim_frees_room(shard(), 0, 0));
+    report_full(NULL);
+    EXPECT_FALSE(reclaim_frees_room(shard(), 0, 0));
+
+    /* Nobody waits for a shard that has fallen silent. */
+    report_full(&(uint64_t){3000});
+    skip_ms(1000);
+    fixture.core->now_ms = fixture.now_ms;
+    EXPECT_FALSE(reclaim_frees_room(shard(), 0, 0));
+
+    shard()->now.log_ms += 200000;
+    reclaim_tick(shard());
+    EXPECT_EQ(ownership_budget_of(shard())->expired_sizes[shard()->id][0], 51);
+    mem_free(map);
+    fixture.core->sharding->map = NULL;
+    end();
+}
+
 /* ---- notifications --------------------------------------------------------------------------- */
 
 /* As an import or a cleanup does. */

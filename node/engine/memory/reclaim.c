@@ -1,9 +1,11 @@
 #include "node/engine/memory/reclaim.h"
 
 #include "node/engine/blocking.h"
+#include "node/engine/databases.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/memory/budget_size.h"
 #include "node/engine/memory/ceiling.h"
+#include "node/engine/slots/ownership_budget.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 
@@ -14,7 +16,7 @@
 #define STUCK_MS 3000u              /* Nobody waits longer for a deletion without progress. */
 /* Other members report the memory that a shard has freed a little later than this node sees it. */
 #define REPORT_DELAY_MS 200u
-#define NEAR_DIVISOR 4u /* Shards report within this part of the index limit. */
+#define NEAR_DIVISOR 4u /* Shards report within this part of a shared limit. */
 
 /* The sum of one kind of data in one database. */
 struct scan {
@@ -192,13 +194,23 @@ static void hasten(struct shard *shard)
     shard->gc.next_ms = shard->core->now_ms;
 }
 
+/* Returns what the other shards are about to free of the limit @at. */
+static uint64_t other_shards_size(const struct shard *shard, uint32_t at)
+{
+    if (at == EVICTION_INDEX) return ceiling_other_reclaimable(shard);
+    for (uint32_t name = 0; name < SPACE_DATABASES && shard->ownership != NULL; name++) {
+        if (databases_stored(shard, name) == at) return ownership_budget_other_expired(shard, name);
+    }
+    return 0;
+}
+
 uint64_t reclaim_for_limit(struct shard *shard, uint32_t at)
 {
     const struct reclaim *reclaim = measure(shard);
     const struct eviction_cost cost = at < SPACE_DATABASES ? reclaim->expired[at]
                                                            : all_expired(reclaim);
     if (cost.memory > 0) hasten(shard);
-    return at == EVICTION_INDEX ? cost.memory + ceiling_other_reclaimable(shard) : cost.size;
+    return (at == EVICTION_INDEX ? cost.memory : cost.size) + other_shards_size(shard, at);
 }
 
 /* Returns what must be freed before the index admits @size more bytes. */
@@ -271,12 +283,31 @@ NOINLINE bool reclaim_defers(struct eval *eval)
     return true;
 }
 
+/* Tells the other leaders of each split database that is near its budget how much has expired here. */
+static void report_budgets(struct shard *shard)
+{
+    struct budgets budgets;
+    (void)budget_load(shard, &budgets); /* A database without a budget is not shared. */
+    for (uint32_t name = 0; name < SPACE_DATABASES; name++) {
+        const uint32_t database = databases_stored(shard, name);
+        const bool is_shared = shard->was_ready && shard->eviction.is_enabled &&
+                               (ownership_budget_of(shard)->shared >> name & 1) != 0;
+        const uint64_t max = budgets.scopes[name].size_max;
+        const bool is_near = is_shared &&
+                             ownership_budget_total(shard, name) > max - max / NEAR_DIVISOR;
+        const uint64_t size = is_near ? measure(shard)->expired[database].size : 0;
+        if (size > 0) hasten(shard);
+        ownership_budget_note_expired(shard, name, size);
+    }
+}
+
 void reclaim_tick(struct shard *shard)
 {
     struct reclaim *reclaim = &shard->expiry.reclaim;
     const uint64_t limit = memory_index_limit(shard);
     uint64_t size = 0;
     if (!shard->is_sharded) return;
+    if (shard->ownership != NULL) report_budgets(shard);
     if (memory_index_size(shard) > limit - limit / NEAR_DIVISOR &&
         replica_leader(shard->replica) != 0) {
         size = all_expired(measure(shard)).memory;

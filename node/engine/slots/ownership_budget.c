@@ -2,7 +2,8 @@
 
 #include "node/engine/slots/ownership_inner.h"
 
-#define URGENT_DIVISOR 128u /* A change by this fraction of the budget is reported at once. */
+#define URGENT_DIVISOR 128u    /* A change by this fraction of the budget is reported at once. */
+#define EXPIRED_VALID_MS 1000u /* A shard that is silent for longer may be unable to delete. */
 
 struct ownership_budget *ownership_budget_of(const struct shard *shard)
 {
@@ -23,6 +24,37 @@ void ownership_budget_note(struct shard *shard, uint32_t database, uint64_t size
     state->has_change |= change > 0 || usage.stuck_policy != sent->stuck_policy;
     if (usage.slot_count != sent->slot_count || change > size_max / URGENT_DIVISOR)
         state->is_urgent = shard->core->more = true;
+}
+
+uint64_t ownership_budget_total(const struct shard *shard, uint32_t database)
+{
+    uint64_t sum = 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++)
+        sum += ownership_budget_of(shard)->usages[id][database].size;
+    return sum;
+}
+
+void ownership_budget_note_expired(struct shard *shard, uint32_t database, uint64_t size)
+{
+    struct ownership_budget *state = ownership_budget_of(shard);
+    uint64_t *noted = &state->expired_sizes[shard->id][database];
+    if (size > 0 || *noted > 0) state->is_urgent = shard->core->more = true;
+    *noted = size;
+}
+
+uint64_t ownership_budget_other_expired(const struct shard *shard, uint32_t database)
+{
+    const struct ownership_budget *state = ownership_budget_of(shard);
+    uint64_t sum = 0;
+    if ((state->shared >> database & 1) == 0) return 0;
+    for (uint32_t id = 0; id < SHARDS_MAX; id++) {
+        if (id == shard->id || shard->core->now_ms >= state->heard_ms[id] + EXPIRED_VALID_MS)
+            continue;
+        const uint64_t expired = state->expired_sizes[id][database];
+        const uint64_t used = state->usages[id][database].size;
+        sum += expired < used ? expired : used;
+    }
+    return sum;
 }
 
 uint64_t ownership_budget_part(uint64_t size, uint32_t slot_count, uint32_t total_count)

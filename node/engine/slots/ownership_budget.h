@@ -22,6 +22,8 @@ struct ownership_usage {
 struct ownership_budget {
     struct ownership_usage usages[SHARDS_MAX][SPACE_DATABASES]; /* Includes this shard's. */
     struct ownership_usage sent[SPACE_DATABASES];               /* This shard's last report. */
+    /* The part of each usage that has expired and is being deleted (node/engine/memory/reclaim.h). */
+    uint64_t expired_sizes[SHARDS_MAX][SPACE_DATABASES];
     uint32_t shared; /* A bit for each database of which this shard shares the budget. */
     bool is_urgent;  /* The last report is so outdated that the next one must not wait. */
     bool has_change; /* It is outdated at all. */
@@ -35,6 +37,12 @@ struct ownership_budget *ownership_budget_of(const struct shard *shard);
 /* Records this shard's @usage of @database, whose budget is @size_max. */
 void ownership_budget_note(struct shard *shard, uint32_t database, uint64_t size_max,
                            struct ownership_usage usage);
+/* Returns what all shards use of @database. */
+uint64_t ownership_budget_total(const struct shard *shard, uint32_t database);
+/* Records the @size of this shard's expired data in @database. */
+void ownership_budget_note_expired(struct shard *shard, uint32_t database, uint64_t size);
+/* Returns the size of the expired data in @database that the other shards have recently reported. */
+uint64_t ownership_budget_other_expired(const struct shard *shard, uint32_t database);
 /* Returns what this shard may use of @budget, at least 1. Its noted usage must have slots. */
 uint64_t ownership_budget_limit(const struct shard *shard, uint32_t database, struct budget budget);
 /* Returns @size * @slot_count / @total_count, rounded down. */

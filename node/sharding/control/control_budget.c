@@ -26,6 +26,8 @@ static void send_report(struct core *core, struct bus_address to)
         buf_u16(&body, (uint16_t)usage->slot_count);
         buf_u8(&body, (uint8_t)usage->stuck_policy);
     }
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++)
+        buf_u64(&body, ownership_budget_of(shard)->expired_sizes[shard->id][database]);
     control_send(core, to, CONTROL_BUDGET, buf_slice(&body));
     buf_close(&body);
 }
@@ -87,7 +89,7 @@ uint64_t control_budget_turn(struct core *core)
     return state->has_change ? control_earlier(state->send_ms, state->poll_ms) : state->poll_ms;
 }
 
-static bool decode(struct slice body, struct ownership_usage *usages)
+static bool decode(struct slice body, struct ownership_usage *usages, uint64_t *expired_sizes)
 {
     struct reader reader = reader_of(body);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
@@ -95,6 +97,8 @@ static bool decode(struct slice body, struct ownership_usage *usages)
         usages[database].slot_count = reader_u16(&reader);
         usages[database].stuck_policy = reader_u8(&reader);
     }
+    for (uint32_t database = 0; database < SPACE_DATABASES && reader.at != reader.end; database++)
+        expired_sizes[database] = reader_u64(&reader);
     return !reader.bad;
 }
 
@@ -119,6 +123,7 @@ bool control_budget_receive(struct core *core, struct bus_address from, uint8_t 
                             struct slice body)
 {
     struct ownership_usage usages[SPACE_DATABASES];
+    uint64_t expired_sizes[SPACE_DATABASES] = {0};
     const bool is_poll = (type == CONTROL_USAGE_REQUEST || type == CONTROL_USAGE) &&
                          body.size >= sizeof(uint64_t) && get_u64(body.data) == 0;
     if (type != CONTROL_BUDGET && !is_poll) return false;
@@ -128,9 +133,11 @@ bool control_budget_receive(struct core *core, struct bus_address from, uint8_t 
         return true;
     }
     struct ownership_budget *state = ownership_budget_of(core->shard);
-    if (state->poll_ms == 0 || (type == CONTROL_BUDGET && !decode(body, usages))) return true;
+    if (state->poll_ms == 0 || (type == CONTROL_BUDGET && !decode(body, usages, expired_sizes)))
+        return true;
     if (type == CONTROL_USAGE) reserve_by_slots(core, from.shard, usages);
     memcpy(state->usages[from.shard], usages, sizeof usages);
+    memcpy(state->expired_sizes[from.shard], expired_sizes, sizeof expired_sizes);
     state->heard_ms[from.shard] = core->now_ms;
     state->has_news = true;
     return true;

@@ -5,7 +5,8 @@
  * silent shards, with a usage request of round 0. Release 0.3 replies to that with CONTROL_USAGE. Such a leader keeps
  * to the share of its slots, which is therefore reserved for it. A shard without a leader keeps its last report.
  *
- *   CONTROL_BUDGET   for each database: u64 bytes, u16 slots, u8 policy under which it has no key to evict, or 0 */
+ *   CONTROL_BUDGET   for each database: u64 bytes, u16 slots, u8 policy under which it has no key to evict, or 0;
+ *                    after release 0.5, then for each database: u64 bytes of expired data, possibly overestimated */
 #ifndef KV_SHARDING_CONTROL_CONTROL_BUDGET_H
 #define KV_SHARDING_CONTROL_CONTROL_BUDGET_H
 
