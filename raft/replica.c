@@ -451,8 +451,8 @@ FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
     const bool has_reads = replica->gate.is_in_flight || readgate_wants(&replica->gate);
     if (replica->ended == OK && has_reads) admit_reads(replica);
     if (replica->has_backlogs) replica_backlog_turn(replica);
-    if (replica->resync.transfer_count > 0 && replica->ended == OK) resync_turn(replica);
     snapshot_send(&replica->snapshot_out, store, replica->peers, replica->now_ms);
+    if (replica->resync.transfer_count > 0 && replica->ended == OK) resync_turn(replica);
     if (replica->ended == OK && replica->is_installing) advance_install(replica);
     if (replica->ended == OK) store_flush(store);
     replica->flushed_index = store_last_index(store);

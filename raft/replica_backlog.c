@@ -14,8 +14,7 @@ static struct replica_backlog *backlog_of(struct replica *replica, const struct 
     return &replica->backlogs[peer - replica->peers->list];
 }
 
-/* Returns false if the other voters can commit without @peer. */
-static bool is_needed(const struct replica *replica, const struct peer *peer)
+bool replica_backlog_is_awaited(const struct replica *replica, const struct peer *peer)
 {
     struct guard_configuration members;
     const uint64_t id = peer->identity.node_id;
@@ -88,7 +87,7 @@ static void drain(struct replica *replica, struct peer *peer)
 {
     struct replica_backlog *backlog = backlog_of(replica, peer);
     const uint64_t size_max = backlog->unacked_size + TURN_SIZE;
-    backlog->stream.is_background = !is_needed(replica, peer);
+    backlog->stream.is_background = !replica_backlog_is_awaited(replica, peer);
     while (backlog->unacked_size < size_max && can_send(replica, peer)) {
         struct message message = next_message(replica, backlog);
         const uint64_t last_max = backlog->sent_index + APPEND_ENTRIES_MAX;

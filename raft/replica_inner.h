@@ -233,6 +233,8 @@ void replica_send_heartbeat(struct replica *replica, struct peer *peer,
                             const struct message *message);
 
 /* replica_backlog.c */
+/* Leader: true if commits or a leadership transfer wait for @peer to catch up. */
+bool replica_backlog_is_awaited(const struct replica *replica, const struct peer *peer);
 /* Queues the entries after @message->prev_index and up to @last. */
 void replica_backlog_begin(struct replica *replica, struct peer *peer,
                            const struct message *message, uint64_t last);

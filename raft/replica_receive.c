@@ -149,6 +149,7 @@ static enum err receive_append(struct replica *replica, uint64_t from, const cha
         replica->leader = from;
         replica->leader_term = message->term;
         hear_stamp(replica, from, message);
+        resync_note_append(&replica->resync, message);
     }
     if (guard_w02_clips(&view, message)) parts += clip(replica, message);
 
@@ -535,6 +536,8 @@ static NOINLINE enum err receive_snapshot(struct replica *replica, const struct 
     case WIRE_SNAPSHOT_WANT:
         err = snapshot_ask(&replica->snapshot_out, replica->peers, frame->from, frame->body);
         if (err == OK) replica_retain_requested(replica, peer);
+        replica->snapshot_out.list[peer - replica->peers->list].piece.is_awaited =
+            replica->raft.state == RAFT_LEADER && replica_backlog_is_awaited(replica, peer);
         break;
     case WIRE_SNAPSHOT_CHUNK:
         err = snapshot_chunk(&replica->snapshot_in, replica->store, frame->body, replica->now_ms);

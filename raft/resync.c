@@ -84,6 +84,9 @@ COLD bool resync_replaces_snapshot(struct replica *replica, const struct peer *p
     const uint64_t index = choose_start(replica, state);
     if (index == 0) return false;
 
+    if (state->snapshot_index == 0 ||
+        replica->now_ms - state->ended_ms > replica->config.election_timeout_ms)
+        state->snapshot_index = store_base(replica->store).index;
     state->transfer = mem_alloc(sizeof *state->transfer);
     *state->transfer = (struct resync_transfer){
         .term = state->term,
@@ -125,6 +128,8 @@ COLD bool resync_receive(struct replica *replica, uint64_t from, struct message 
     struct resync_peer *state = state_of(replica, peer);
     struct resync_transfer *transfer = state->transfer;
     const bool is_rejection = result->rejected > 0;
+    /* As in guard_held_counts(): no follower can have committed more than this log has. */
+    if (is_rejection && result->held_index > store_last_index(replica->store)) return false;
     if (is_rejection) {
         state->last_index = result->last_index;
         state->held_index = result->held_index;
@@ -187,6 +192,10 @@ static bool send_frame(struct replica *replica, struct peer *peer, struct resync
 {
     const struct buf *records = &transfer->replay.records;
     const struct position begin = transfer->sent;
+    const uint32_t place = (uint32_t)(peer - replica->peers->list);
+    const bool is_limited = begin.index < replica->resync.peers[place].snapshot_index;
+    if (is_limited && replica->snapshot_out.list[place].debt_size > 0) return false;
+
     struct position end = next_position(records, begin);
     while (end.offset < records->size && end.index - begin.index < APPEND_ENTRIES_MAX) {
         const struct position next = next_position(records, end);
@@ -198,11 +207,11 @@ static bool send_frame(struct replica *replica, struct peer *peer, struct resync
 
     const struct message message = {
         .type = WIRE_APPEND,
-        .version = replica->sent[peer - replica->peers->list].version,
+        .version = replica->sent[place].version,
         .term = transfer->term,
         .prev_index = begin.index,
         .prev_term = begin.term,
-        .commit = end.index,
+        .commit = end.index, /* See resync_note_append(). */
         .count = (uint32_t)(end.index - begin.index),
         .records = slice_of(records->data + begin.offset, end.offset - begin.offset),
     };
@@ -212,6 +221,7 @@ static bool send_frame(struct replica *replica, struct peer *peer, struct resync
     message_encode(&message, out);
     if (!peer_frame_end(peer, start)) return false;
     transfer->sent = end;
+    if (is_limited) snapshot_charge(&replica->snapshot_out, place, (uint32_t)message.records.size);
     replica->stats.append_sent++;
     replica->stats.resync_sent_size += message.records.size;
     return true;
@@ -244,6 +254,7 @@ static void advance(struct replica *replica, struct peer *peer, struct resync_tr
     const struct buf *records = &transfer->replay.records;
     const uint64_t *limit = replica->config.buffer_size;
     const uint64_t window = limit != NULL && *limit < WINDOW_SIZE ? *limit : WINDOW_SIZE;
+    transfer->replay.piece.is_awaited = replica_backlog_is_awaited(replica, peer);
     /* The second call reads into the room that acknowledgments have made. */
     read_records(replica, transfer, 0);
     read_records(replica, transfer, window);
@@ -263,6 +274,7 @@ static void free_transfer(struct replica *replica, struct resync_peer *state)
     store_replay_close(&state->transfer->replay);
     mem_free(state->transfer);
     state->transfer = NULL;
+    state->ended_ms = replica->now_ms;
     replica->resync.transfer_count--;
 }
 
@@ -276,6 +288,12 @@ COLD void resync_turn(struct replica *replica)
         if (!transfer->is_over) advance(replica, peer, transfer);
         if (transfer->is_over) free_transfer(replica, &replica->resync.peers[i]);
     }
+}
+
+bool resync_is_receiving(const struct replica *replica)
+{
+    return replica->committed < replica->resync.target_index &&
+           replica->raft.state == RAFT_FOLLOWER && replica_leader(replica) != 0;
 }
 
 void resync_close(struct replica *replica)

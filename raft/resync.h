@@ -1,5 +1,5 @@
 /* resync.h - sends a peer the entries that it missed from the resync log (storage/store_resync.h), when
- * libraft would send a snapshot. Private to the replica.
+ * libraft would send a snapshot. Private to the replica, except for resync_is_receiving().
  *
  * The peer receives ordinary appends of committed entries, so it may run any release. libraft assumes meanwhile that
  * its snapshot is in transit, and only sends heartbeats. It takes over when the peer has all sealed entries. If a
@@ -17,6 +17,10 @@ struct replica;
 struct resync_peer {
     struct resync_transfer *transfer; /* NULL: none. */
     bool is_parked; /* libraft may still wait for a snapshot that was never sent. */
+    /* The end of the snapshot that is replaced. Later entries are exempt from ship-rate, as they are after a snapshot,
+     * or the peer could never catch up with faster clients. */
+    uint64_t snapshot_index;
+    uint64_t ended_ms; /* Of the last transfer. One that follows soon continues it. */
     /* From the peer's last rejection. */
     uint64_t term, node_id;
     uint64_t last_index, held_index;
@@ -27,6 +31,8 @@ struct resync_peer {
 /* Zero-initialized. */
 struct resync {
     uint32_t transfer_count;
+    uint64_t commit_index;               /* Follower: the highest that a leader has sent, */
+    uint64_t target_index;               /* and its value at the last append from a resync log. */
     struct resync_peer peers[PEERS_MAX]; /* As in struct peers. */
 };
 
@@ -38,5 +44,18 @@ bool resync_receive(struct replica *replica, uint64_t from, struct message *resu
 /* Call in each iteration while there are transfers. The leader's heartbeats drive their timeouts. */
 void resync_turn(struct replica *replica);
 void resync_close(struct replica *replica);
+
+/* Follower: call for every append of a current leader, before it is clipped. A transfer's appends commit only their own
+ * entries, while the heartbeats between them have the leader's commit index. */
+static inline void resync_note_append(struct resync *resync, const struct message *append)
+{
+    if (append->commit >= resync->commit_index) {
+        resync->commit_index = append->commit;
+    } else if (append->count > 0 && append->commit == append->prev_index + append->count) {
+        resync->target_index = resync->commit_index;
+    }
+}
+/* True while this follower catches up from a resync log. Its state is as outdated as during a snapshot transfer. */
+bool resync_is_receiving(const struct replica *replica);
 
 #endif

@@ -271,9 +271,27 @@ static void allow(struct snapshot_out *out, uint64_t now_ms)
     out->allowance = out->allowance + more < most ? out->allowance + more : most;
 }
 
+static void pay_debt(struct snapshot_out *out, uint32_t place)
+{
+    uint32_t *debt = &out->list[place].debt_size;
+    if (out->rate == 0) *debt = 0;
+    if (!may_send(out)) return;
+    const uint32_t size = *debt < out->allowance ? *debt : (uint32_t)out->allowance;
+    *debt -= size;
+    out->allowance -= size;
+}
+
+void snapshot_charge(struct snapshot_out *out, uint32_t place, uint32_t size)
+{
+    CHECK(out->list[place].debt_size == 0);
+    out->list[place].debt_size = size;
+    pay_debt(out, place);
+}
+
 static NOINLINE void send_to(struct snapshot_out *out, uint32_t place, struct store *store,
                              struct peers *peers)
 {
+    pay_debt(out, place);
     if (!peer_exists(&peers->list[place])) return;
     if (peer_queued(&peers->list[place]) > SNAPSHOT_QUEUE_SIZE) return;
     if (out->list[place].is_reading && store_piece_is_done(&out->list[place].piece) &&
@@ -289,7 +307,7 @@ void snapshot_send(struct snapshot_out *out, struct store *store, struct peers *
     bool is_asked = false;
     if (now_ms > out->allow_ms) allow(out, now_ms);
     for (uint32_t i = 0; i < peers->count; i++)
-        is_asked |= out->list[i].count > 0 || out->list[i].is_reading;
+        is_asked |= out->list[i].count > 0 || out->list[i].debt_size > 0;
     if (!is_asked) return;
     /* A voter that lags is one that may be missing: learners get what it leaves. */
     for (uint32_t i = 0; i < peers->count; i++) {
@@ -304,7 +322,8 @@ uint64_t snapshot_send_deadline(const struct snapshot_out *out)
 {
     if (may_send(out)) return UINT64_MAX; /* Reads and queues wake us. */
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
-        if (!out->list[i].is_reading || !store_piece_is_done(&out->list[i].piece)) continue;
+        const bool has_chunk = out->list[i].is_reading && store_piece_is_done(&out->list[i].piece);
+        if (!has_chunk && out->list[i].debt_size == 0) continue;
         const uint64_t missing = chunk_size(out) - out->allowance;
         return out->allow_ms + 1 + missing * 1000 / out->rate;
     }

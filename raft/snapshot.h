@@ -72,7 +72,8 @@ struct snapshot_out {
     struct {
         struct snapshot_want wants[SNAPSHOT_WANTS_MAX];
         uint32_t count;
-        bool is_reading; /* @piece is of wants[0] */
+        uint32_t debt_size; /* Charged bytes that the rate has not covered yet. */
+        bool is_reading;    /* @piece is of wants[0] */
         /* Ids of the files whose first bytes were sent since the peer began anew: the earliest, and the last one. */
         uint64_t begun[SNAPSHOT_BEGUN_MAX];
         uint32_t begun_count;
@@ -86,6 +87,9 @@ enum err snapshot_ask(struct snapshot_out *out, struct peers *peers, uint64_t fr
 /* Sends what was asked for and read, as far as queues and rate allow. */
 void snapshot_send(struct snapshot_out *out, struct store *store, struct peers *peers,
                    uint64_t now_ms);
+/* Counts @size bytes, sent to the peer at @place instead of a snapshot, against the rate. The caller sends no more
+ * while that peer has a debt_size. */
+void snapshot_charge(struct snapshot_out *out, uint32_t place, uint32_t size);
 /* When the rate allows more; UINT64_MAX: nothing waits for that. */
 uint64_t snapshot_send_deadline(const struct snapshot_out *out);
 /* The peer at @place goes, and with it what it asked for. Waits for its read under way. */

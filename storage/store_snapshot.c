@@ -36,7 +36,7 @@ enum err store_piece_begin(struct store *store, struct store_piece *piece, uint6
     piece->size = size;
     store_chunk_begin(store, &piece->chunk,
                       (struct store_range){file->number, handle, offset, size},
-                      (struct disk_flow){.id = piece, .is_background = true});
+                      (struct disk_flow){.id = piece, .is_background = !piece->is_awaited});
     return OK;
 }
 

@@ -21,6 +21,8 @@ void store_snapshot_doubt(struct store *store, uint64_t file_id);
 struct store_piece {
     struct store_chunk *chunk;
     uint32_t number; /* of the file; 0: none */
+    bool
+        is_awaited; /* The owner sets it while clients depend on the reads, which are then not paced. */
     uint64_t size;
     struct buf bytes; /* Of the piece that was taken last. */
 };

@@ -37,6 +37,20 @@ MUTANTS = [
         ["test_store_scrub store_replay"],
     ),
     (
+        "resync: ship-rate is ignored",
+        "raft/resync.c",
+        "is_limited = begin.index <",
+        "is_limited = false && begin.index <",
+        ["scenarios resync.the_ship_rate"],
+    ),
+    (
+        "resync: the receiver serves its outdated state",
+        "raft/resync.c",
+        "return replica->committed < replica->resync.target_index",
+        "return false",
+        ["scenarios resync.the_receiver"],
+    ),
+    (
         "expiry: insertions outrun it",
         "node/engine/expiry.c",
         "if (expiry->inserted_count != 0)",

@@ -10,6 +10,7 @@
 #include "node/replication/repair/loss.h"
 #include "node/replication/repair/repair_records.h"
 #include "node/runtime/context.h"
+#include "raft/resync.h"
 #include "storage/store_snapshot.h"
 
 const struct peer *leader_peer(const struct core *core)
@@ -58,6 +59,8 @@ static bool serves(const struct core *core, bool needs_leader, char *reason)
         return false;
     } else if (core->stage != CORE_RUNNING) {
         text = core->is_leaving ? "leaving the cluster" : "stopping";
+    } else if (resync_is_receiving(shard->replica)) {
+        text = "the replica is catching up";
     } else if (shard->stalled_ms > 0 && replica_role(shard->replica) == REPLICA_LEADER) {
         text = "the disk hangs";
     } else if (!shard_ready(shard)) {

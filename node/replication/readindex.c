@@ -9,6 +9,7 @@
 #include "node/runtime/context.h"
 #include "node/session/sessions.h"
 #include "raft/lease.h"
+#include "raft/resync.h"
 #include "storage/base/check.h"
 
 #define ASK_SIZE 8u
@@ -24,7 +25,7 @@ bool readindex_can_apply(const struct core *core)
 {
     const struct shard *shard = core->shard;
     return !replica_installing(shard->replica) && !loss_quarantined(shard) &&
-           !shard->memory.is_paused;
+           !shard->memory.is_paused && !resync_is_receiving(shard->replica);
 }
 
 bool readindex_is_spared(const struct core *core)

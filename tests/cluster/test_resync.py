@@ -78,6 +78,22 @@ class Resync(unittest.TestCase):
             self.expect_return(cluster, away, missed_size)
             data.verify(away, "large", 2, 5_000_000)
 
+    def test_membership_changes_among_the_missed_entries(self):
+        with Cluster(4, **OPTIONS) as cluster:
+            leader, (away, removed, _) = cluster.leader(), cluster.followers()
+            data.fill(leader, "cold", 1500, SIZE)
+            cluster.wait_converged()
+            away.terminate()
+            missed_size = overwrite(leader, 3)
+            done = cluster.kvctl("member", "remove", removed.name, "--yes", timeout=PATIENCE)
+            self.assertEqual(done.returncode, 0, done)
+            wait_until("the removed node has stopped", lambda: not removed.alive(), PATIENCE)
+            self.expect_return(cluster, away, missed_size + overwrite(leader, 7))
+
+            # Two nodes are a quorum only in the new configuration.
+            leader.kill()
+            wait_until("there is a new leader", lambda: cluster.leader(among=cluster.alive()), PATIENCE)
+
     def test_nothing_is_kept_for_a_removed_member(self):
         with Cluster(**OPTIONS) as cluster:
             leader, away = cluster.leader(), cluster.followers()[0]

@@ -2,6 +2,7 @@
 #include "tests/sim/scenario.h"
 
 #include "node/engine/shard.h"
+#include "node/monitoring/readiness.h"
 #include "storage/store_inner.h"
 
 #define VALUE_SIZE 6000u
@@ -110,6 +111,96 @@ TEST(resync, a_former_leader_loses_its_uncommitted_entries)
     EXPECT_TRUE(sim_wait_leader(sim, 5000));
     miss(sim, MISSED);
     expect_return(sim, away, false);
+}
+
+static void await_transfer(struct sim *sim)
+{
+    for (uint32_t i = 0; i < 50000 && sent_size(sim) == 0; i++) sim_run_until(sim, sim->now + 100);
+    EXPECT_LT(0, sent_size(sim));
+}
+
+static void limit_rate(struct sim *sim, uint64_t rate)
+{
+    replica_set_ship_rate(sim->nodes[sim_leader(sim)].core->shard->replica, rate);
+}
+
+TEST(resync, the_ship_rate_applies)
+{
+    struct sim *sim = begin(7607);
+    const uint32_t away = stop_follower(sim);
+    miss(sim, MISSED);
+    limit_rate(sim, 256 * KIB);
+    EXPECT_TRUE(sim_start(sim, away));
+    await_transfer(sim);
+    sim_run_for(sim, 1000);
+    assert_in_range(sent_size(sim), 200 * KIB, 560 * KIB);
+
+    /* Clients that write faster than that do not keep the node behind. */
+    write_values(sim, 2 * MISSED, 5);
+    EXPECT_LE(store_last_index(store_of(sim, sim_leader(sim))),
+              store_last_index(store_of(sim, away)) + 5);
+    EXPECT_EQ(shard_stats(sim->nodes[away].core->shard).snapshots_installed, 0);
+    scenario_end(sim);
+}
+
+TEST(resync, the_receiver_is_not_ready_and_forwards_local_reads)
+{
+    char reason[READINESS_REASON_SIZE];
+    struct sim *sim = begin(7608);
+    const uint32_t away = (sim_leader(sim) + 1) % 3;
+    sim->nodes[away].config.reads = CONFIG_READS_LOCAL;
+    scenario_isolate(sim, away, true, true);
+    miss(sim, MISSED);
+    scenario_set(sim, away, "last", 1);
+    limit_rate(sim, 256 * KIB);
+    sim_net_heal(sim);
+    await_transfer(sim);
+    sim_run_for(sim, 500);
+    EXPECT_TEXT(sim_ask(sim, away, 500, "EXISTS last"), ":1\r\n");
+    EXPECT_FALSE(readiness_is_ready(sim->nodes[away].core, reason));
+
+    sim_run_for(sim, 5000);
+    EXPECT_TRUE(readiness_is_ready(sim->nodes[away].core, reason));
+    scenario_end(sim);
+}
+
+/* Returns whether the next read of the leader is background I/O. */
+static bool is_paced(struct sim *sim, uint32_t leader)
+{
+    const struct sim_lane *reads = &sim->nodes[leader].disk.lanes[DISK_LANE_READ];
+    for (uint32_t i = 0; i < 100000 && (reads->first == NULL || reads->last->is_probe); i++)
+        sim_run_until(sim, sim->now + 10);
+    CHECK(reads->first != NULL);
+    return reads->last->flow.is_background;
+}
+
+TEST(resync, reads_are_paced_unless_the_quorum_needs_the_receiver)
+{
+    for (uint32_t needs_snapshot = 0; needs_snapshot < 2; needs_snapshot++) {
+        struct sim *sim = begin(7609);
+        const uint32_t leader = sim_leader(sim), away = stop_follower(sim);
+        const struct shard *shard = sim->nodes[leader].core->shard;
+        sim->always_resyncs = !needs_snapshot;
+        store_of(sim, leader)->resync.saving_min = RESYNC_SAVING_MIN;
+        miss(sim, KEYS * 3 / 4);
+        const uint64_t before = shard_stats(shard).resync_sent_size;
+        sim->nodes[leader].disk.read_delay = 20 * SIM_MS;
+        EXPECT_TRUE(sim_start(sim, away));
+        for (uint32_t i = 0;
+             i < 500 &&
+             shard_stats(shard).resync_sent_size + shard_stats(shard).shipped_size == before;
+             i++)
+            sim_run_for(sim, 10);
+        EXPECT_TRUE(is_paced(sim, leader));
+
+        sim_crash(sim, (leader + 2) % 3, false);
+        sim_run_for(sim, 100);
+        EXPECT_FALSE(is_paced(sim, leader));
+        EXPECT_EQ(shard_stats(shard).shipped_size > 0, needs_snapshot);
+        sim->nodes[leader].disk.read_delay = 0;
+        EXPECT_TRUE(sim_start(sim, (leader + 2) % 3));
+        scenario_end(sim);
+    }
 }
 
 TEST(resync, a_transfer_resumes_after_a_power_failure)
