@@ -3,7 +3,6 @@
  * usage: slow_volume MOUNT_FILE CONTROL_FILE BYTES
  *
  * Two token buckets, for operations and bytes, admit requests in order. Each then takes a fixed latency. */
-#define _GNU_SOURCE
 #define FUSE_USE_VERSION 35
 #include <errno.h>
 #include <fcntl.h>

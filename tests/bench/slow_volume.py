@@ -49,7 +49,7 @@ def output_of(*words: object) -> str:
 def server_program() -> str:
     folder = harness.work_directory("-server")
     atexit.register(shutil.rmtree, folder, True)
-    output_of("cc", "-O2", "-Wall", "-Wextra", "-o", f"{folder}/server", pathlib.Path(__file__).with_suffix(".c"), "-lfuse3")
+    output_of("cc", "-O2", "-Wall", "-D_GNU_SOURCE", "-o", f"{folder}/server", pathlib.Path(__file__).with_suffix(".c"), "-lfuse3")
     return f"{folder}/server"
 
 

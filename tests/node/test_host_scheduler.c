@@ -38,7 +38,8 @@ static void count_done(struct disk_op *op)
 
 static void start(void)
 {
-    op_count = done_count = overlap_count = 0;
+    op_count = done_count = 0;
+    overlap_count = 0;
     EXPECT_EQ(sem_init(&held, 0, 0), 0);
     EXPECT_EQ(uv_loop_init(&loop), 0);
     for (uint32_t i = 0; i < 2; i++) EXPECT_TRUE(host_lanes_start(&shards[i], &loop, run_op, NULL));

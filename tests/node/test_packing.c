@@ -422,8 +422,8 @@ static const char *const forms[] = {
     "copy ? other replace\r\nhgetall other\r\nzrange other 0 -1\r\nbitcount other",
     (READ_ALL),
     "multi\r\nzrem z @\r\nzadd z % @\r\nzrange z % #\r\nhdel h f#\r\nhgetall h\r\nexec",
-    "eval \"redis.call('zincrby', 'z', %, '@')" SPIN
-    "redis.call('srem', 's', '@') return redis.call('zpopmin', 'z', 2)\" 0",
+    ("eval \"redis.call('zincrby', 'z', %, '@')" SPIN
+     "redis.call('srem', 's', '@') return redis.call('zpopmin', 'z', 2)\" 0"),
 };
 
 static void expand(struct prng *prng, char *out, size_t size)
