@@ -334,6 +334,10 @@ TEST(downtime, locks_that_have_moved_are_cleaned_up_after_their_extension)
     for (uint32_t i = 0; i < 200000 && migration_record_get(source).state != MIGRATION_DONE; i++)
         sim_run_until(sim, sim->now + SIM_MS / 100);
     EXPECT_EQ(migration_record_get(source).state, MIGRATION_DONE);
+    /* That record must survive the crash. */
+    const uint64_t index = store_last_index(source->store);
+    for (uint32_t i = 0; i < 200000 && store_persisted_index(source->store) < index; i++)
+        sim_run_until(sim, sim->now + SIM_MS / 100);
     EXPECT_LT(0, keydir_visible(store_keys(source->store)));
 
     stop_all(sim);
