@@ -43,4 +43,8 @@ MUTANTS = [
      ["scenarios cuts.a_stalled"]),
     ("validated reads, cuts: a participant waits for a stalled coordinator", "node/transactions/twopc/participant.c",
      "participant->release_ms != 0 &&", "false &&", ["scenarios cuts.a_stalled"]),
+    ("validated reads: merging is not charged to the iteration", "node/sharding/router/router_reads.c",
+     "2 * result.reply.size / WORK_BYTES_PER_COMMAND", "0", ["scenarios validated.large_replies"]),
+    ("validated reads, fallback: a large result is shifted only in part", "node/transactions/twopc/operation_run.c",
+     "frame->data + left, MOVE_STEP_SIZE);", "frame->data + left, MOVE_STEP_SIZE - 9);", ["scenarios fallback.large_results"]),
 ]

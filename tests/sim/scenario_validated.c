@@ -336,3 +336,29 @@ TEST(cuts, a_stalled_shard_does_not_stall_the_writes_of_others)
     }
     scenario_end(sim);
 }
+
+/* All reads become complete with one message of the stalled shard. */
+TEST(validated, large_replies_are_merged_over_several_iterations)
+{
+    enum { READER_COUNT = 12 };
+    struct sim *sim = begin(1);
+    struct sim_session *readers[READER_COUNT];
+    const struct distributed_stats *stats = &leader_of(sim, BYSTANDER)->distributed.stats;
+    for (uint32_t i = 0; i < READER_COUNT; i++) readers[i] = scenario_connect(sim, 0);
+    for (uint32_t i = 0; i < sim->core_count; i++) sim->nodes[i].config.max_value_size = 64 * KIB;
+    EXPECT_TEXT(scenario_call(readers[0], "SETRANGE b 59999 x"), ":60000\r\n");
+    EXPECT_EQ(scenario_call(readers[0], "MGET b p")[0], '*'); /* Refreshes the floors. */
+
+    const uint64_t end = stats->validated_count + READER_COUNT;
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, PARTICIPANT)->id, 100);
+    for (uint32_t i = 0; i < READER_COUNT; i++) sim_session_send(readers[i], "MGET p b b b b b");
+    for (const uint64_t limit = sim->now + SIM_SECOND; stats->validated_count < end;) {
+        const uint64_t before = stats->validated_count;
+        sim_run_until(sim, sim->now + 1);
+        EXPECT_LE(stats->validated_count - before, 4);
+        EXPECT_LT(sim->now, limit);
+    }
+    for (uint32_t i = 0; i < READER_COUNT; i++)
+        EXPECT_TRUE(starts_with(receive(readers[i]), "*6\r\n" ONE(0) "$60000\r\n"));
+    scenario_end(sim);
+}

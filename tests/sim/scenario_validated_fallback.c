@@ -58,6 +58,35 @@ TEST(fallback, a_write_neither_waits_for_the_read_nor_appears_in_it)
     }
 }
 
+/* Each result takes more than one step to become a frame. */
+TEST(fallback, large_results_arrive_intact)
+{
+    enum { PIECE_SIZE = 5003, REPEAT_COUNT = 900 };
+    static char pieces[2][PIECE_SIZE + 1];
+    struct sim *sim = begin(7);
+    struct sim_session *client = scenario_connect(sim, 0);
+    struct buf keys = {0};
+    struct buf expected = {0};
+    scenario_noise(pieces[0], PIECE_SIZE, 1);
+    scenario_noise(pieces[1], PIECE_SIZE, 2);
+    for (uint32_t i = 0; i < 2; i++) {
+        sim_session_send(client, "SET %c %s", "cp"[i], pieces[i]);
+        EXPECT_TEXT(receive(client), OK_REPLY);
+    }
+
+    resp_put_array(&expected, 2 * REPEAT_COUNT);
+    for (uint32_t i = 0; i < 2 * REPEAT_COUNT; i++) {
+        buf_text(&keys, i % 2 == 0 ? " c" : " p");
+        resp_put_text(&expected, pieces[i % 2]);
+    }
+    sim_session_send(client, "MGET%.*s", (int)keys.size, (const char *)keys.data);
+    EXPECT_TRUE(slice_equal(slice_text(receive(client)), buf_slice(&expected)));
+    EXPECT_EQ(leader_of(sim, BYSTANDER)->distributed.stats.fallback_count, 1);
+    buf_close(&keys);
+    buf_close(&expected);
+    scenario_end(sim);
+}
+
 TEST(fallback, no_snapshot_opens_until_all_shards_are_locked)
 {
     struct sim *sim = begin_with_large_value(2, false);

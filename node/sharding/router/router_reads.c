@@ -236,6 +236,7 @@ static bool merge(struct router_client *client, const struct call *call,
     const bool is_sum = call->command->plan == PLAN_SUM;
     struct reader values[SHARDS_MAX];
     uint64_t sum = 0;
+    uint64_t size = 0;
     ROUTER_EACH(shard, reads->needs[reads->answered_count]) {
         struct validated_keys_result result;
         if (!validated_keys_next(&reads->parts[shard].results, &result)) return false;
@@ -246,6 +247,7 @@ static bool merge(struct router_client *client, const struct call *call,
             total->reply = result.reply;
             continue;
         }
+        size += result.reply.size;
         values[shard] = reader_of(result.reply);
         sum += reply_read_number(&values[shard], is_sum ? RESP_INT : RESP_ARRAY);
         if (values[shard].bad) return false;
@@ -258,6 +260,7 @@ static bool merge(struct router_client *client, const struct call *call,
     } else if (is_sum) {
         resp_put_int(out, (int64_t)sum);
     } else {
+        (void)buf_reserve(out, size);
         return merge_values(slice_of(reads->owners.data + offset, call->count - 1), values, out);
     }
     return true;
@@ -329,6 +332,9 @@ static bool answer(struct router_client *client, struct slice error)
     const bool ok = error.size > 0 || merge(client, &call, &result);
     if (ok) {
         result.reply = slice_of(session->out.data + begin, session->out.size - begin);
+        /* The results were copied twice: from their channels, and into the reply. */
+        work_charge(&client->router->core->shard->work,
+                    2 * result.reply.size / WORK_BYTES_PER_COMMAND);
         if (client->is_exclusive) router_retry_succeeded(client, result.reply);
         if (error.size == 0) report(client, &call, &result);
         if (request->is_mute) session->out.size = begin;

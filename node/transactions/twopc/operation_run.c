@@ -24,6 +24,7 @@
 #include "node/transactions/twopc/protocol/operation.h"
 #include "node/types/collection.h"
 #include "node/types/number.h"
+#include "storage/base/mem.h"
 #include "storage/base/sha1.h"
 #include "storage/store_past.h"
 #include "node/engine/jobs/job_snapshot.h"
@@ -31,6 +32,7 @@
 
 #define MALFORMED_TEXT "ERR another shard has sent a malformed operation: nothing was changed"
 #define OPERATION_UNITS 4u
+#define MOVE_STEP_SIZE (4u * MIB)
 #define LIST_STEP 64u
 #define EXPIRED_KEYS_MAX 100u
 #define CONDITION_ARGS_MAX 7u /* KV.TXN IF 1 VALUE key = value */
@@ -436,6 +438,31 @@ static int time_flags(const struct eval *job)
     return OPERATION_TIMED | (read_ms > begun_ms + OPERATION_SIMULTANEOUS_MS ? OPERATION_LATE : 0);
 }
 
+/* Turns the reply's buffer into the frame, and replaces the empty @out with it. A copy would double the memory, and its
+ * page faults would block the event loop for a millisecond per MiB. */
+static void frame_in_place(const struct run *run, const struct operation_result *result,
+                           struct buf *out)
+{
+    struct buf *frame = run->reply;
+    const uint64_t header_size = operation_result_header_size(result);
+    uint64_t left = frame->size;
+    frame->size = frame->capacity = header_size + left;
+    frame->data = mem_resize(frame->data, frame->capacity);
+
+    while (left > MOVE_STEP_SIZE) {
+        left -= MOVE_STEP_SIZE;
+        memmove(frame->data + header_size + left, frame->data + left, MOVE_STEP_SIZE);
+        job_pause(run->job->job, WAIT_RUNNING);
+    }
+    memmove(frame->data + header_size, frame->data, left);
+    operation_put_result_header(result, frame->data);
+
+    CHECK(out->size == 0); /* Only this job appends to it. */
+    buf_close(out);
+    *out = *frame;
+    *frame = (struct buf){0};
+}
+
 void operation_run(struct write_set *write_set, const struct operation *operation, struct buf *out)
 {
     CHECK(write_set->job->shard->expiry.downtime == NULL);
@@ -479,7 +506,11 @@ void operation_run(struct write_set *write_set, const struct operation *operatio
         .work_ns = commandstats_timer_read(run.job->core, run.job->session, timer),
         .missing = buf_slice(missing),
         .reply = buf_slice(run.reply)};
-    operation_encode_result(&result, out);
+    if (result.reply.size >= MIB && out->size == 0) {
+        frame_in_place(&run, &result, out);
+    } else {
+        operation_encode_result(&result, out);
+    }
     if (run.reply->capacity >= MIB) jobs_discard_buf(&run.job->shard->jobs, run.reply);
     eval_job_buf_close(&run.whole, run.reply);
     eval_job_buf_close(&run.whole, missing);

@@ -5,14 +5,12 @@
 #define OPERATION_HEAD_SIZE 11u
 #define RESULT_HEAD_SIZE 10u
 
-/* Appends a frame of @size bytes, and returns them for the caller to fill. */
+/* Appends a frame of @size bytes including its length field, and returns them for the caller to fill. */
 static uint8_t *add_frame(struct buf *out, uint64_t size)
 {
     /* Doubling would count a large frame twice toward the memory limit. */
-    if (size > out->capacity && size > MIB) (void)buf_reserve_exact(out, sizeof(uint32_t) + size);
-    uint8_t *at = buf_extend(out, sizeof(uint32_t) + size);
-    put_u32(at, (uint32_t)size);
-    return at + sizeof(uint32_t);
+    if (size > out->capacity && size > MIB) (void)buf_reserve_exact(out, size);
+    return buf_extend(out, size);
 }
 
 /* Like buf_sized(). Returns the end. */
@@ -28,7 +26,9 @@ void operation_encode(const struct operation *operation, struct buf *out)
     uint64_t size = OPERATION_HEAD_SIZE + sizeof(uint32_t) + operation->data.size;
     for (uint32_t i = 0; i < operation->count; i++)
         size += sizeof(uint32_t) + operation->args[i].size;
-    uint8_t *at = add_frame(out, size);
+    uint8_t *at = add_frame(out, sizeof(uint32_t) + size);
+    put_u32(at, (uint32_t)size);
+    at += sizeof(uint32_t);
     at[0] = (uint8_t)operation->kind;
     at[1] = operation->flags;
     at[2] = operation->database;
@@ -54,18 +54,32 @@ bool operation_decode(struct slice frame, struct buf *args, struct operation *op
            operation->database < SPACE_DATABASES;
 }
 
-void operation_encode_result(const struct operation_result *result, struct buf *out)
+uint64_t operation_result_header_size(const struct operation_result *result)
 {
     const uint64_t time_size = (result->flags & OPERATION_MEASURED) != 0 ? sizeof(uint64_t) : 0;
-    uint8_t *at = add_frame(out, RESULT_HEAD_SIZE + sizeof(uint32_t) + result->missing.size +
-                                     time_size + result->reply.size);
+    return sizeof(uint32_t) + RESULT_HEAD_SIZE + sizeof(uint32_t) + result->missing.size +
+           time_size;
+}
+
+void operation_put_result_header(const struct operation_result *result, uint8_t *at)
+{
+    put_u32(at, (uint32_t)(operation_result_header_size(result) - sizeof(uint32_t) +
+                           result->reply.size));
+    at += sizeof(uint32_t);
     at[0] = result->flags;
     at[1] = result->failure;
     put_u32(at + 2, result->hits);
     put_u32(at + 6, result->misses);
     at = put_sized(at + RESULT_HEAD_SIZE, result->missing);
-    if (time_size > 0) put_u64(at, result->work_ns);
-    if (result->reply.size > 0) memcpy(at + time_size, result->reply.data, result->reply.size);
+    if ((result->flags & OPERATION_MEASURED) != 0) put_u64(at, result->work_ns);
+}
+
+void operation_encode_result(const struct operation_result *result, struct buf *out)
+{
+    const uint64_t header_size = operation_result_header_size(result);
+    uint8_t *at = add_frame(out, header_size + result->reply.size);
+    operation_put_result_header(result, at);
+    if (result->reply.size > 0) memcpy(at + header_size, result->reply.data, result->reply.size);
 }
 
 bool operation_decode_result(struct slice frame, struct operation_result *result)

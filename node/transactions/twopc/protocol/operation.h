@@ -104,6 +104,9 @@ struct operation_result {
 /* These append a frame (twopc_link.h). */
 void operation_encode(const struct operation *operation, struct buf *out);
 void operation_encode_result(const struct operation_result *result, struct buf *out);
+/* The header is all of a result's frame that precedes its reply. These use only the size of the reply. */
+uint64_t operation_result_header_size(const struct operation_result *result);
+void operation_put_result_header(const struct operation_result *result, uint8_t *at);
 /* These return false if @frame is malformed. The outputs borrow from it, and from @args. */
 bool operation_decode(struct slice frame, struct buf *args, struct operation *operation);
 bool operation_decode_result(struct slice frame, struct operation_result *result);
