@@ -110,8 +110,11 @@ TEST(reports, the_reach_of_an_undo_is_unknown_while_a_shard_has_no_leader)
         EXPECT_TRUE(since_ms != 0 && since_ms <= status.flush->flush.time_ms);
         EXPECT_EQ(status.flush_status.state, UNDO_FLUSH_PROTECTED);
     }
-    for (uint32_t node = 0; node < NODES; node++)
+    for (uint32_t node = 0; node < NODES; node++) {
+        /* Another leader of shard 0 may have sampled the end of the migration at another entry. */
+        sim_core(sim, 0, node)->config.avoid_sick_nodes = false;
         sim_freeze(sim, sim_core(sim, 1, node)->id, 15000);
+    }
     sim_run_for(sim, 12000);
     EXPECT_EQ(undo_status_get(sim_core(sim, 0, 0)->core).since_ms, 0);
     EXPECT_EQ(undo_status_get(sim_core(sim, 0, 0)->core).flush_status.state, UNDO_FLUSH_UNKNOWN);
