@@ -239,6 +239,7 @@ static void receive_records(struct target *target, const struct wire_frame *fram
 {
     struct shard *shard = &target->shard;
     shard->peers = &target->peers;
+    shard->disk = &target->damaged.disk;
     shard->store = target->store;
     shard->replica = target->replica;
     const enum err err = repair_records_receive(shard, frame, target->now);
