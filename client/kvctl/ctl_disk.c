@@ -197,9 +197,9 @@ static void put_disk_text(const struct ctl *ctl, const char *name, const struct 
             ctl_size_text(ctl_field_number(disk, "flush_held"), size[0]));
     }
     if (ctl_field_number(disk, "resync_held") > 0) {
-        (void)printf(
-            "%s is kept for a member that is down or behind; `kvctl compact` discards it\n",
-            ctl_size_text(ctl_field_number(disk, "resync_held"), size[0]));
+        (void)printf("%s of dead data is in the log kept for a member that is down or behind; "
+                     "`kvctl compact` reclaims it, but that member then needs a snapshot\n",
+                     ctl_size_text(ctl_field_number(disk, "resync_held"), size[0]));
     }
     if (ctl_field_number(disk, "history") > 0) {
         (void)printf("%s of replaced values is kept for feeds, history and undo; a lower retention "

@@ -153,8 +153,9 @@ static const struct ctl_command commands[] = {
     {"disk", NULL, "[NAME] [--shard ID]", "show live and reclaimable bytes per file on each node",
      0, 1, BIT(CTL_SHARD), ctl_shard_disk, false},
     {"compact", NULL, "[NAME] [--shard ID]",
-     "reclaim disk space on each node and wait for completion", 0, 1, BIT(CTL_SHARD),
-     ctl_shard_compact, false},
+     "pack collections that are not in use, reclaim disk space on each node and wait for "
+     "completion; a member that is down or behind may then need a snapshot",
+     0, 1, BIT(CTL_SHARD), ctl_shard_compact, false},
 #include "client/kvctl/commands_backup.def"
 #include "client/kvctl/commands_restore.def"
 
