@@ -104,8 +104,8 @@ enum err host_read_probe(int folder, const char *name)
     if (handle < 0 && errno == EINVAL) handle = host_tsan_fresh(openat(folder, name, flags));
     if (handle < 0) return errno == EIO ? ERR_IO : ERR_AGAIN;
 
-    const uint64_t size = host_scheduler_begin_request(sizeof block);
-    const bool has_failed = pread(handle, block, size, 0) < 0 && errno == EIO;
+    (void)host_scheduler_begin_request(sizeof block); /* A probe is never split. */
+    const bool has_failed = pread(handle, block, sizeof block, 0) < 0 && errno == EIO;
     host_scheduler_end_request();
     (void)close(handle);
     return has_failed ? ERR_IO : OK;
