@@ -417,6 +417,7 @@ class Bundle(Case):
                 ["FT.CREATE", "private", "SCHEMA", "private", "TEXT"], ["HSET", "private", "private", "private"],
                 ["EVAL", "return redis.error_reply('PRIVATE error')", 0])
         self.finds(cluster, "crashed")
+        wait_until("the leader has sent its event", lambda: "FLUSHALL" in str(node.call("KV.OVERVIEW")).upper())
 
         for reachable, code in (3, 0), (1, 3):
             path = Path(cluster.directory, f"bundle{reachable}.tar.gz")

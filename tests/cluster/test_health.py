@@ -93,7 +93,7 @@ class Case(unittest.TestCase):
 
 class Disk(Case):
     def fill(self):
-        """The first values leave memory, and are too small for the value cache."""
+        """The first values leave memory."""
         values = [random.randbytes(100_000 if key < 20 else 400_000) for key in range(120)]
         for key, value in enumerate(values):
             self.sick.call("SET", key, value)
@@ -119,7 +119,7 @@ class Disk(Case):
         self.assertEqual(metric(self.sick, "health_transfers_total"), 1)
 
     def test_a_leader_whose_clients_saturate_its_disk_stays(self):
-        cluster = self.start()
+        cluster = self.start(max_cache_memory=0)
         self.fill()
         with repeating(*[lambda key=key: self.sick.call("GET", key, timeout=20) for key in range(12)]):
             self.faults[self.sick].arm(faultio.READ, faultio.DELAY, 1, 30)

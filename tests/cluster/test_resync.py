@@ -2,6 +2,7 @@
 """A node that has missed more than `retention` gets what it missed, not the whole database."""
 
 import re
+import time
 import unittest
 
 import data
@@ -21,6 +22,13 @@ def counter(node, name):
 def held_size(node):
     words = node.call("KV.DISK")
     return words[words.index(b"resync_held") + 1]
+
+
+def leave(node):
+    """A replica reports its progress once per second, less often when idle. These tests write the whole database
+    in less time, so that a snapshot would seem cheaper than the log since the last report."""
+    time.sleep(5 * harness.SLOW)
+    node.terminate()
 
 
 def overwrite(node, rounds):
@@ -51,7 +59,7 @@ class Resync(unittest.TestCase):
         with ShardedCluster(3, shards=3, split=[0], encryption_key_file=harness.TEST_KEY_FILE, **OPTIONS) as cluster:
             away, *others = cluster.nodes
             data.fill(away, "cold", 3000, SIZE)
-            away.terminate()
+            leave(away)
             missed_size = 0
             for node in others:
                 missed_size += overwrite(node, 12)
@@ -70,7 +78,7 @@ class Resync(unittest.TestCase):
             leader, (away, successor) = cluster.leader(), cluster.followers()
             data.fill(leader, "cold", 2000, SIZE)
             cluster.wait_converged()
-            away.terminate()
+            leave(away)
             data.fill(leader, "large", 2, 5_000_000)
             missed_size = 10_000_000 + overwrite(leader, 10)
             leader.call("KV.TRANSFER", successor.name)
@@ -83,7 +91,7 @@ class Resync(unittest.TestCase):
             leader, (away, removed, _) = cluster.leader(), cluster.followers()
             data.fill(leader, "cold", 1500, SIZE)
             cluster.wait_converged()
-            away.terminate()
+            leave(away)
             missed_size = overwrite(leader, 3)
             done = cluster.kvctl("member", "remove", removed.name, "--yes", timeout=PATIENCE)
             self.assertEqual(done.returncode, 0, done)
@@ -99,7 +107,7 @@ class Resync(unittest.TestCase):
             leader, away = cluster.leader(), cluster.followers()[0]
             data.fill(leader, "cold", 1500, SIZE)
             cluster.wait_converged()
-            away.terminate()
+            leave(away)
             overwrite(leader, 10)
             wait_until("the log is kept", lambda: all(held_size(node) > 5_000_000 for node in cluster.alive()), PATIENCE)
             done = cluster.kvctl("member", "remove", away.name, "--yes", timeout=PATIENCE)

@@ -63,6 +63,7 @@ class Ship(unittest.TestCase):
                 node.start()
             for node in early:
                 node.wait_serving()
+            fill(early[0], 24 * MIB // size, size)  # These are overwritten, so the snapshot is smaller than the log.
             fill(early[0], total // size, size)
             leader = cluster.leader(among=early)
             before = {leader: leader.memory()}
