@@ -19,20 +19,19 @@ def label(x: float, y: float, words: str, anchor: str = "middle") -> str:
 
 
 def panel(left: int, title: str, series: dict[str, list[tuple[float, float]]]) -> list[str]:
-    highest = max(value for line in series.values() for _, value in line)
-    unit = 10 ** math.floor(math.log10(highest / 5))
-    step = next(unit * factor for factor in (1, 2, 5, 10) if 5 * unit * factor >= highest)
-    steps = math.ceil(highest / step)
+    values = [value for line in series.values() for _, value in line]
+    scale = [factor * 10.0**power for power in range(-3, 9) for factor in (1, 2, 5)]
+    low, high = max(tick for tick in scale if tick < min(values)), min(tick for tick in scale if tick >= max(values))
 
     def x_of(ratio: float) -> float:
         return left + WIDTH * math.log(2 * ratio, 20)
 
     def y_of(value: float) -> float:
-        return float(BOTTOM - (BOTTOM - TOP) * value / (steps * step))
+        return BOTTOM - (BOTTOM - TOP) * math.log(value / low, high / low)
 
     lines = [label(left + WIDTH / 2, TOP - 12, title), label(left + WIDTH / 2, BOTTOM + 36, "Data / memory")]
     lines += [label(x_of(ratio), BOTTOM + 17, f"{ratio:g}") for ratio in (0.5, 1, 2, 3, 5, 10)]
-    for tick in (step * number for number in range(steps + 1)):
+    for tick in scale[scale.index(low):scale.index(high) + 1]:
         lines += [f'<path d="M{left} {y_of(tick):.0f}h{WIDTH}" stroke="#ddd"/>', label(left - 8, y_of(tick) + 4, f"{tick:,g}", "end")]
     for style, line in series.items():
         points = " ".join(f"{x_of(ratio):.0f},{y_of(value):.0f}" for ratio, value in line)
@@ -48,8 +47,8 @@ def chart(own: list[Point], peer: list[Point], peer_name: str) -> str:
                            (455, LIMIT, "The volume's limit for FlashKV's I/O")):
         lines += [f'<path d="M{x} 36h24" stroke-width="2.5" {style}/>', label(x + 30, 40, name, "start")]
     systems = {PEER: peer, OWN: own}
-    lines += panel(66, "Requests per second", {
+    lines += panel(66, "Requests per second (log scale)", {
         LIMIT: [(point.ratio, point.rate / point.usage) for point in own],
         **{style: [(point.ratio, point.rate) for point in points] for style, points in systems.items()}})
-    lines += panel(426, "p99 in ms", {style: [(point.ratio, point.p99_ms) for point in points] for style, points in systems.items()})
+    lines += panel(426, "p99 in ms (log scale)", {style: [(point.ratio, point.p99_ms) for point in points] for style, points in systems.items()})
     return "\n".join([*lines, "</svg>", ""])
