@@ -80,7 +80,7 @@ COLD bool resync_replaces_snapshot(struct replica *replica, const struct peer *p
     struct resync_peer *state = state_of(replica, peer);
     state->is_parked = state->transfer != NULL;
     if (state->transfer != NULL) return true;
-    if (!peer->is_connected || peer->quarantined) return false;
+    if (!peer->is_connected || peer->quarantined || peer->level < WIRE_LEVEL_FINALIZE) return false;
     const uint64_t index = choose_start(replica, state);
     if (index == 0) return false;
 

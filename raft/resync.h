@@ -1,9 +1,12 @@
 /* resync.h - sends a peer the entries that it missed from the resync log (storage/store_resync.h), when
  * libraft would send a snapshot. Private to the replica, except for resync_is_receiving().
  *
- * The peer receives ordinary appends of committed entries, so it may run any release. libraft assumes meanwhile that
- * its snapshot is in transit, and only sends heartbeats. It takes over when the peer has all sealed entries. If a
- * transfer fails, libraft asks again, and the peer gets another transfer or the snapshot. */
+ * The peer receives ordinary appends of committed entries. libraft assumes meanwhile that its snapshot is in transit,
+ * and only sends heartbeats. It takes over when the peer has all sealed entries. If a transfer fails, libraft asks
+ * again, and the peer gets another transfer or the snapshot.
+ *
+ * A peer of release 0.5 or older always gets the snapshot. It would not recognize the transfer, and would serve local
+ * reads from its outdated state. */
 #ifndef KV_RAFT_RESYNC_H
 #define KV_RAFT_RESYNC_H
 

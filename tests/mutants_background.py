@@ -9,6 +9,13 @@ MUTANTS = [
         ["scenarios resync.compaction"],
     ),
     (
+        "resync: an older release gets the resync log",
+        "raft/resync.c",
+        " || peer->level < WIRE_LEVEL_FINALIZE",
+        "",
+        ["scenarios resync.a_member_of_an_older"],
+    ),
+    (
         "resync: a restart forgets an absent member",
         "storage/store_resync.c",
         "if (resync->unknown_index >= first_index)",

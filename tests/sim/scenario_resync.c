@@ -2,6 +2,7 @@
 #include "tests/sim/scenario.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/monitoring/readiness.h"
 #include "storage/store_inner.h"
 
@@ -161,6 +162,26 @@ TEST(resync, the_receiver_is_not_ready_and_forwards_local_reads)
 
     sim_run_for(sim, 5000);
     EXPECT_TRUE(readiness_is_ready(sim->nodes[away].core, reason));
+    scenario_end(sim);
+}
+
+TEST(resync, a_member_of_an_older_release_gets_a_snapshot)
+{
+    struct sim *sim = scenario_begin(3, 3, 7610);
+    sim->always_resyncs = sim->is_upgraded = true;
+    for (uint32_t i = 0; i < 3; i++) sim->nodes[i].core->identity->is_new_cluster = false;
+    write_values(sim, KEYS, KEYS);
+    sim_run_for(sim, 2000);
+
+    const uint32_t away = stop_follower(sim);
+    miss(sim, MISSED);
+    EXPECT_LT(0, store_resync_held_size(store_of(sim, sim_leader(sim))));
+    EXPECT_TRUE(sim_start(sim, away));
+    sim->nodes[away].core->peers->self_level = WIRE_LEVEL_CHUNKS;
+    const uint64_t before = sent_size(sim);
+    sim_run_for(sim, 5000);
+    EXPECT_EQ(sent_size(sim), before);
+    EXPECT_EQ(shard_stats(sim->nodes[away].core->shard).snapshots_installed, 1);
     scenario_end(sim);
 }
 
