@@ -279,9 +279,8 @@ static void collect_memory(struct metrics *metrics)
     memory->peak_share = used * 10000 / memory->peak;
     memory->fragmentation = memory->unallocated = METRIC_UNKNOWN;
     if (resident == METRIC_UNKNOWN) return;
-    const uint64_t allocated = used + memory->owners[OWNER_VALUE_CACHE];
-    memory->fragmentation = resident * 100 / allocated;
-    memory->unallocated = resident > allocated ? resident - allocated : 0;
+    memory->fragmentation = resident * 100 / used;
+    memory->unallocated = resident > used ? resident - used : 0;
 }
 
 static void collect_clients(struct metrics *metrics)

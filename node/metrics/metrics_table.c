@@ -147,7 +147,7 @@ static const struct metric memory[] = {
            .help = "Large collections without a key: being deleted, or still being built by a "
                    "command.")},
     {GAUGE(.info = "used_memory_rss", BYTES, PROCESS(resident_size),
-           .help = "Resident memory of the process, excluding cached file pages.",
+           .help = "Resident memory of the process, excluding cached file pages and values.",
            .act = "If it approaches `memory_limit`, see which `flashkv_owner_memory_bytes` has "
                   "grown")},
     {GAUGE(.info = "used_memory_index", .metric = "index_memory_bytes", BYTES, NODE(index_memory),

@@ -74,6 +74,7 @@ class HotValues(unittest.TestCase):
         self.write(node, "{a}", 2000, 60000)  # The slot of this tag is in shard 1.
         self.read(node, "{a}", 2000, 60000)
         wait_until("one shard has more than its share", lambda: counter(node, "value_cache_bytes") > 90 * MIB)
+        self.assertLess(counter(node, "used_memory_rss"), node.memory() - 60 * MIB)
 
         script = "local t = {} for i = 1, 150 do t[i] = string.rep(string.char(i), 2^20) end return #t"
         self.assertEqual(150, node.call("EVAL", script, 1, "{b}", timeout=60))

@@ -15,16 +15,28 @@
 #include <uv.h>
 
 #include "storage/base/check.h"
+#include "storage/base/mem.h"
+#include "storage/base/mem_cache.h"
 
 #define SPARE_MARGIN 16u               /* This part of a machine or cgroup is never spare. */
 #define SPARE_BIAS (UINT64_C(1) << 60) /* Keeps a shortage positive. */
+
+/* Like the page cache, the value cache fills free memory and gives way, so it must not raise alerts. Some of its pages
+ * may be untouched or swapped out, so no more than the excess over the heap is deducted. */
+static uint64_t resident_size_without_cache(void)
+{
+    const uint64_t resident = host_process_resident_size();
+    const uint64_t heap = mem_used(), cache = mem_cache_used();
+    if (resident <= heap) return resident;
+    return resident - heap > cache ? resident - cache : heap;
+}
 
 static void net_process(void *context, struct net_process *process)
 {
     (void)context;
     struct rusage usage;
     *process = (struct net_process){.id = (uint64_t)getpid()};
-    process->resident_size = host_process_resident_size();
+    process->resident_size = resident_size_without_cache();
     const long pages = sysconf(_SC_PHYS_PAGES);
     if (pages > 0) process->host_memory_size = (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
     if (getrusage(RUSAGE_SELF, &usage) != 0) return;
