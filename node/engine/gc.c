@@ -225,6 +225,7 @@ bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *time
 void gc_close(struct gc *gc)
 {
     fetch_end(gc->fetch);
+    fetch_end(gc->purge_fetch);
     buf_close(&gc->key);
     *gc = (struct gc){0};
 }

@@ -27,9 +27,12 @@ struct gc {
     uint64_t debt; /* Elements created minus elements reclaimed, since there was last no garbage. */
     /* Backpressure: the debt is too high, so commands that may add elements wait. */
     bool stalls_writes;
-    bool has_gc_tasks;   /* As of the last slice. */
-    uint16_t space;      /* Where the last slice ended. */
-    struct fetch *fetch; /* Values of a delta. */
+    bool has_gc_tasks;         /* As of the last slice. */
+    uint16_t space;            /* Where the last slice ended. */
+    struct fetch *fetch;       /* Values of a delta. */
+    struct fetch *purge_fetch; /* Keyed blocks with members under a range tombstone. */
+    /* A sorted set whose purge has had to wait for a job, and has made no progress since; may be none. */
+    struct element_id blocked_purge;
     struct buf key;
 };
 

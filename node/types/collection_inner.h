@@ -44,6 +44,7 @@ struct collection {
     bool has_new_names; /* See collection_expect_new_names(). */
     bool knows_blocks;  /* `blocks` and `is_packed` are valid. */
     bool is_packed;     /* It has keyed blocks (packed.h). */
+    bool is_pinned;     /* The purge of its range tombstones waits for this job. */
     uint32_t dropped_count; /* Those that its delta deletes. */
     uint32_t edit_count;    /* Embedded elements that were replaced or removed. */
     uint32_t capacity;      /* Capacity of `elements`. */
@@ -198,6 +199,8 @@ struct collection_walk {
     struct collection *collection;
     uint64_t rank; /* Rank of the next element that is not in the run. */
     uint64_t left; /* Remaining elements that are not in the run. */
+    /* With range tombstones: the stored rank of that element, and how many follow it without a gap; 0: unknown. */
+    uint64_t stored_rank, stored_left;
     uint32_t flags;
     uint8_t section;
     bool is_dense; /* A list whose positions follow from the ranks. */
@@ -222,6 +225,8 @@ static inline struct item collection_listed_item(const struct collection *collec
     return hit.is_in_flight || hit.is_hidden ? view_in_flight(shard, space, key, &hit)
                                              : view_item(entry);
 }
+/* The number of stored names whose hash is below the scan cursor @cursor. May pause. */
+uint64_t collection_walk_cursor_rank(struct collection *collection, uint64_t cursor);
 /* Call when a value of a run was not read; an error ends the task. True: request the run's next value too. */
 bool collection_walk_may_prefetch(struct eval *eval);
 

@@ -4,7 +4,7 @@
  *   collection_label.c        the order of long members with equal scores
  *   collection_tombstones.c   range tombstones of sorted sets (storage/format/element.h)
  *
- * A stored rank counts all SCORE subkeys, including those that a range tombstone covers. */
+ * A stored rank counts all subkeys of a section, loose or in blocks, including those that a range tombstone covers. */
 #ifndef KV_TYPES_COLLECTION_MEMBERS_H
 #define KV_TYPES_COLLECTION_MEMBERS_H
 
@@ -87,10 +87,12 @@ _Noreturn void collection_tombstones_await(const struct collection *zset);
 /* These take a SCORE subkey in shard.element_key, and overwrite it. */
 bool collection_tombstones_cover(const struct collection *zset);
 void collection_tombstones_uncover(struct collection *zset);
-/* Converts a stored rank to a rank. */
-uint64_t collection_tombstones_rank(const struct collection *zset, uint64_t stored_rank);
-/* Like order_list() on the SCORE section, but skips deleted members. */
-void collection_tombstones_list(const struct collection *zset, uint64_t rank, uint32_t count,
-                                const struct keydir_entry **entries);
+/* Converts a stored rank to a rank. This and the following functions may pause. */
+uint64_t collection_tombstones_rank(struct collection *zset, uint64_t stored_rank);
+/* Sets the stored_rank and stored_left of @walk, which has members left. */
+void collection_tombstones_seek(struct collection_walk *walk);
+/* collection_scan(), with *@next set to 0. A page has as many members as after the purge. */
+struct collection_walk *collection_tombstones_scan(struct collection *zset, uint64_t cursor,
+                                                   uint64_t count, uint32_t flags, uint64_t *next);
 
 #endif

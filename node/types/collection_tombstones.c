@@ -4,8 +4,10 @@
  * are invisible from then on, and the garbage collector purges them (node/engine/gc/purge.h). A member that is added
  * within a tombstone splits it.
  *
- * The purge ignores the locks of jobs, since it changes nothing that they can observe. Deltas and write sets name
- * subkeys long before they take effect, so a job that has one waits until the purge is complete. */
+ * The purge ignores the locks of jobs, since it changes nothing that they can observe. It does change stored ranks. A
+ * job that must keep those during a pause, as it does to read a keyed block, therefore pins the subkeys. Deltas and
+ * write sets name subkeys long before they take effect, so a job that has one waits until the purge is complete,
+ * unless it only reads a snapshot. */
 #include "node/engine/cluster_version.h"
 #include "node/types/collection_members.h"
 #include "node/types/packed.h"
@@ -36,7 +38,24 @@ _Noreturn void collection_tombstones_await(const struct collection *zset)
         eval->overflows = true;
         task_abort(eval);
     }
+    if (!eval->is_local && !shard_may_delete_elements(eval->shard))
+        task_fail(eval, "NOSPACE the disk is full, and the members that were removed from this key "
+                        "must be purged first");
     collection_await_gc(eval);
+}
+
+/* Keeps the purge from changing the subkeys until the task ends. Only a job without a snapshot needs that. */
+static void pin(struct collection *zset)
+{
+    struct eval *eval = zset->eval;
+    if (eval->job == NULL || eval->shard->snapshot != NULL || zset->is_pinned) return;
+
+    /* A series of jobs must not starve the purge. */
+    if (element_id_equal(&eval->shard->gc.blocked_purge, &zset->metadata.id) &&
+        shard_may_delete_elements(eval->shard))
+        collection_tombstones_await(zset);
+    job_add_shadow(eval->job, &zset->metadata.id);
+    zset->is_pinned = true;
 }
 
 void collection_tombstones_open(struct collection *zset)
@@ -44,9 +63,11 @@ void collection_tombstones_open(struct collection *zset)
     const struct item purge = find_purge(zset);
     zset->metadata.has_tombstones = purge.exists || purge.flight != 0;
     if (!zset->metadata.has_tombstones) return;
-    if (is_buffered(zset->eval)) collection_tombstones_await(zset);
+    if (is_buffered(zset->eval) && zset->eval->shard->snapshot == NULL)
+        collection_tombstones_await(zset);
     /* The purge does not rewrite the metadata. */
     if (!collection_is_applied_in(zset, ELEMENT_BOUND)) zset->flight = UINT64_MAX;
+    if (packed_exists(zset)) pin(zset);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -67,61 +88,161 @@ bool collection_tombstones_cover(const struct collection *zset)
     return count_bounds(zset) % 2 == 1;
 }
 
-/* An iterator over the tombstones. */
-struct tombstones {
-    const struct collection *zset;
+/* An iterator over the bounds. */
+struct bounds {
+    struct collection *zset;
     struct order_range bounds, members;
     uint64_t next;
-    uint64_t first,
-        end; /* Stored ranks. After the last tombstone, both are the number of subkeys. */
 };
 
-static struct tombstones tombstones_of(const struct collection *zset)
+static struct bounds bounds_of(struct collection *zset)
 {
-    return (struct tombstones){.zset = zset,
-                               .bounds = collection_subkeys_range(zset, ELEMENT_BOUND),
-                               .members = collection_subkeys_range(zset, ELEMENT_SCORE)};
+    return (struct bounds){.zset = zset,
+                           .bounds = collection_subkeys_range(zset, ELEMENT_BOUND),
+                           .members = collection_subkeys_range(zset, ELEMENT_SCORE)};
 }
 
-static bool next_tombstone(struct tombstones *all)
+/* Returns the stored rank of the next bound, or UINT64_MAX after the last one. May pause if there are blocks. */
+static uint64_t next_bound(struct bounds *all)
 {
-    const struct keydir_entry *bounds[2];
-    struct eval *eval = all->zset->eval;
-    struct buf *key = &eval->shard->element_key;
-    all->first = all->end = order_count(&all->members);
-    if (all->next + 2 > order_count(&all->bounds)) return false;
-    order_list(&all->bounds, all->next, 2, bounds);
-    all->next += 2;
-    all->first = order_rank(&all->members,
-                            element_key_in(key, keydir_entry_key(bounds[0]), ELEMENT_SCORE));
-    all->end = order_rank(&all->members,
-                          element_key_in(key, keydir_entry_key(bounds[1]), ELEMENT_SCORE));
-    eval->task->units -= 8;
-    return true;
-}
+    struct collection *zset = all->zset;
+    const struct keydir_entry *bound = NULL;
+    if (all->next >= order_count(&all->bounds)) return UINT64_MAX;
+    order_list(&all->bounds, all->next++, 1, &bound);
+    const struct slice key = element_key_in(&zset->eval->shard->element_key,
+                                            keydir_entry_key(bound), ELEMENT_SCORE);
+    zset->eval->task->units -= 4;
+    if (!packed_exists(zset)) return order_rank(&all->members, key);
 
-uint64_t collection_tombstones_rank(const struct collection *zset, uint64_t stored_rank)
-{
-    uint64_t rank = stored_rank;
-    for (struct tombstones all = tombstones_of(zset);
-         next_tombstone(&all) && all.first < stored_rank;)
-        rank -= (all.end < stored_rank ? all.end : stored_rank) - all.first;
+    const uint64_t rank = packed_rank(zset, key);
+    all->bounds = collection_subkeys_range(zset, ELEMENT_BOUND);
     return rank;
 }
 
-void collection_tombstones_list(const struct collection *zset, uint64_t rank, uint32_t count,
-                                const struct keydir_entry **entries)
+uint64_t collection_tombstones_rank(struct collection *zset, uint64_t stored_rank)
 {
-    struct tombstones all = tombstones_of(zset);
-    for (bool has_more = true; count > 0; rank += all.end - all.first) {
-        if (!has_more) task_fail_broken(zset->eval, COLLECTION_CORRUPT_TEXT);
-        has_more = next_tombstone(&all);
-        if (rank >= all.first) continue;
-        const uint32_t live = all.first - rank < count ? (uint32_t)(all.first - rank) : count;
-        order_list(&all.members, rank, live, entries);
-        entries += live;
-        rank += live;
-        count -= live;
+    uint64_t rank = stored_rank;
+    struct bounds all = bounds_of(zset);
+    for (uint64_t first = next_bound(&all); first < stored_rank; first = next_bound(&all)) {
+        const uint64_t end = next_bound(&all);
+        if (end >= stored_rank) return rank - (stored_rank - first);
+        rank -= end - first;
+    }
+    return rank;
+}
+
+static void seek_score(struct collection_walk *walk)
+{
+    struct bounds all = bounds_of(walk->collection);
+    uint64_t first = 0;
+    uint64_t end = next_bound(&all);
+    for (walk->stored_rank = walk->rank; end <= walk->stored_rank; end = next_bound(&all)) {
+        first = next_bound(&all);
+        if (first == UINT64_MAX) task_fail_broken(walk->collection->eval, COLLECTION_CORRUPT_TEXT);
+        walk->stored_rank += first - end;
+    }
+    walk->stored_left = (walk->flags & WALK_REVERSE) != 0 ? walk->stored_rank - first + 1
+                                                          : end - walk->stored_rank;
+}
+
+/* ---- scanning: the order of names has no ranges, so each member is tested -------------------- */
+
+/* Some consecutive NAME subkeys. */
+struct name_run {
+    uint32_t count;
+    uint32_t hashes[COLLECTION_RUN_MAX];
+    bool is_live[COLLECTION_RUN_MAX];
+};
+
+static bool is_name_covered(const struct collection *zset, const struct packed_entry *entry)
+{
+    const struct slice key = packed_key(zset, ELEMENT_NAME, entry->name);
+    const struct slice value = entry->loose != NULL
+                                   ? collection_listed_item(zset, entry->loose).value
+                                   : entry->value;
+    double score = 0;
+    if (entry->name.size < sizeof(uint32_t) ||
+        value.size != (long_name_is_subkey(key) ? LONG_NAME_LOCATOR_SIZE : sizeof score))
+        task_fail_broken(zset->eval, COLLECTION_CORRUPT_TEXT);
+
+    if (long_name_is_subkey(key)) {
+        (void)long_name_score_key(&zset->eval->shard->element_key, key, value);
+    } else {
+        memcpy(&score, value.data, sizeof score);
+        (void)collection_score_key(
+            zset, score,
+            slice_of(entry->name.data + sizeof(uint32_t), entry->name.size - sizeof(uint32_t)));
+    }
+    return collection_tombstones_cover(zset);
+}
+
+/* Reads at least one subkey, from @stored_rank on. May pause. */
+static void read_names(struct collection *zset, uint64_t stored_rank, struct name_run *run)
+{
+    struct packed_entry entries[COLLECTION_RUN_MAX];
+    const struct collection_walk stored = {.collection = zset,
+                                           .section = ELEMENT_NAME,
+                                           .rank = stored_rank,
+                                           .left = COLLECTION_RUN_MAX};
+    task_work(zset->eval, 1);
+    run->count = packed_list(&stored, entries);
+    for (uint32_t i = 0; i < run->count; i++) {
+        run->is_live[i] = !is_name_covered(zset, &entries[i]);
+        run->hashes[i] = __builtin_bswap32(get_u32(entries[i].name.data));
+    }
+    task_release_values(zset->eval);
+}
+
+static void seek_name(struct collection_walk *walk)
+{
+    struct name_run run;
+    while (walk->stored_left == 0) {
+        read_names(walk->collection, walk->stored_rank, &run);
+        uint32_t at = 0;
+        for (; at < run.count && !run.is_live[at]; at++) walk->stored_rank++;
+        for (; at < run.count && run.is_live[at]; at++) walk->stored_left++;
+    }
+}
+
+struct collection_walk *collection_tombstones_scan(struct collection *zset, uint64_t cursor,
+                                                   uint64_t count, uint32_t flags, uint64_t *next)
+{
+    /* A few members need not be searched for among all the deleted ones. */
+    if (cursor == 0 && count >= zset->metadata.count)
+        return collection_walk(zset, 0, UINT64_MAX, flags);
+
+    pin(zset);
+    const uint64_t all = packed_count(zset, ELEMENT_NAME);
+    uint64_t first = collection_walk_cursor_rank(zset, cursor);
+    uint64_t live_count = 0;
+    struct name_run run;
+    for (uint64_t rank = first; rank < all && *next == 0; rank += run.count) {
+        read_names(zset, rank, &run);
+        for (uint32_t i = 0; i < run.count && *next == 0; i++) {
+            if (!run.is_live[i]) {
+                first += live_count == 0;
+            } else if (count > 0 && live_count >= count && run.hashes[i] >= cursor) {
+                *next = cursor;
+            } else {
+                /* Names with the same hash are returned in the same call. */
+                cursor = (uint64_t)run.hashes[i] + 1;
+                live_count++;
+            }
+        }
+    }
+
+    struct collection_walk *walk = collection_walk(zset, 0, live_count, flags);
+    walk->section = ELEMENT_NAME;
+    walk->stored_rank = first;
+    return walk;
+}
+
+void collection_tombstones_seek(struct collection_walk *walk)
+{
+    if (walk->section == ELEMENT_NAME) {
+        seek_name(walk);
+    } else if (walk->stored_left == 0 || !packed_exists(walk->collection)) {
+        seek_score(walk); /* Without blocks the subkeys are not pinned, so they may have changed. */
     }
 }
 
@@ -155,13 +276,14 @@ void collection_tombstones_uncover(struct collection *zset)
 }
 
 /* Copies the subkey of the member at @rank, and counts the bounds up to it. */
-static struct slice member_at(const struct collection *zset, uint64_t rank, uint64_t *bound_count)
+static struct slice member_at(struct collection *zset, uint64_t rank, uint64_t *bound_count)
 {
-    const struct keydir_entry *entry = NULL;
-    collection_tombstones_list(zset, rank, 1, &entry);
-    (void)element_key_in(&zset->eval->shard->element_key, keydir_entry_key(entry), ELEMENT_BOUND);
+    struct collection_walk walk = {.collection = zset, .rank = rank};
+    seek_score(&walk);
+    const struct slice key = task_copy(zset->eval,
+                                       packed_key_at(zset, ELEMENT_SCORE, walk.stored_rank));
     *bound_count = count_bounds(zset);
-    return task_copy(zset->eval, keydir_entry_key(entry));
+    return key;
 }
 
 bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t count)
@@ -171,12 +293,13 @@ bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t 
     uint64_t inner = 0;
     uint64_t inner_end = 0;
     if (count <= eval->shard->config->range_tombstone_count || is_buffered(eval) ||
-        zset->is_fresh || packed_exists(zset) ||
-        !cluster_version_use(eval->shard, WIRE_LEVEL_LARGE))
+        zset->is_fresh || !cluster_version_use(eval->shard, WIRE_LEVEL_LARGE))
         return false;
     reserve_bounds(zset);
     const struct slice first = member_at(zset, rank, &inner);
     const struct slice last = member_at(zset, rank + count - 1, &inner_end);
+    const int64_t growth_size = eval->shard->growth.index_size;
+
     /* The new tombstone absorbs those within it. */
     for (; inner < inner_end; inner_end--) {
         const struct keydir_entry *bound = NULL;
@@ -198,9 +321,12 @@ bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t 
                              .previous_revision = previous,
                              .key = purge_key(zset)},
              false);
-    /* The purge frees the members, so a node without free memory must accept the bounds. */
-    if (eval->shard->measures_growth)
-        eval->shard->growth.index_size -= (int64_t)(2 * count * GROWTH_KEY_SIZE);
+
+    /* The purge frees the bounds and any loose members, so a node without free memory must accept the bounds. */
+    if (eval->shard->measures_growth) {
+        const uint64_t freed_count = packed_exists(zset) ? 1 : 2 * count;
+        eval->shard->growth.index_size = growth_size - (int64_t)(freed_count * GROWTH_KEY_SIZE);
+    }
     zset->metadata.count -= count;
     zset->metadata.has_tombstones = true;
     zset->metadata.flags |= METADATA_UNTOLD;

@@ -140,9 +140,7 @@ static bool read_run(struct collection_walk *walk)
     const uint64_t low = is_reverse ? walk->rank + 1 - count : walk->rank;
     /* After the first descent, scanning the tree is cheaper than separate lookups. */
     const bool is_listed = !walk->is_dense || (is_applied && count > 8);
-    if (metadata->has_tombstones) {
-        collection_tombstones_list(collection, low, count, entries);
-    } else if (is_listed) {
+    if (is_listed) {
         const struct order_range range = collection_subkeys_range(collection, walk->section);
         if (packed_has_entries(walk->collection, &range)) return read_packed_run(walk);
         if (low + count > order_count(&range)) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
@@ -176,6 +174,25 @@ static void advance(struct collection_walk *walk, uint64_t count)
     walk->rank = (walk->flags & WALK_REVERSE) != 0 ? walk->rank - count : walk->rank + count;
 }
 
+/* Like read_run(), for a sorted set with range tombstones. The run ends at the next deleted member. */
+static NOINLINE bool read_live_run(struct collection_walk *walk)
+{
+    collection_tombstones_seek(walk);
+    struct collection_walk stored = *walk;
+    stored.rank = walk->stored_rank;
+    if (stored.left > walk->stored_left) stored.left = walk->stored_left;
+    const bool is_whole = read_run(&stored);
+    walk->room = stored.room;
+    if (!is_whole) return false;
+
+    advance(&stored, stored.run_count);
+    walk->stored_rank = stored.rank;
+    walk->stored_left -= stored.run_count;
+    walk->run_at = 0;
+    walk->run_count = stored.run_count;
+    return true;
+}
+
 static NOINLINE bool next_with_blocks(struct collection_walk *walk, struct element *element)
 {
     struct eval *eval = walk->collection->eval;
@@ -204,7 +221,8 @@ bool collection_next(struct collection_walk *walk, struct element *element)
             advance(walk, 1);
             return true;
         }
-        while (!read_run(walk)) task_await(eval);
+        while (!(walk->collection->metadata.has_tombstones ? read_live_run(walk) : read_run(walk)))
+            task_await(eval);
         task_release_values(eval);
         eval->task->units -= walk->run_count;
         advance(walk, walk->run_count);
@@ -234,12 +252,11 @@ struct element collection_name_at(struct collection *collection, uint64_t rank)
     return element_at(collection, rank, WALK_NAMES);
 }
 
-/* Returns the number of names whose hash is below @cursor. */
-static uint64_t rank_of_cursor(struct collection *collection, uint64_t cursor)
+uint64_t collection_walk_cursor_rank(struct collection *collection, uint64_t cursor)
 {
     struct buf *key = &collection->eval->shard->element_key;
     if (cursor == 0) return 0;
-    if (cursor > UINT32_MAX) return collection->metadata.count;
+    if (cursor > UINT32_MAX) return packed_count(collection, ELEMENT_NAME);
     (void)element_prefix(key, &collection->metadata.id, ELEMENT_NAME);
     buf_u32(key, __builtin_bswap32((uint32_t)cursor));
     return packed_rank(collection, buf_slice(key));
@@ -251,15 +268,16 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
     *next = 0;
     if (collection_is_small(collection) || collection_is_flat(collection))
         return collection_walk(collection, 0, UINT64_MAX, flags);
-    if (collection->metadata.has_tombstones) collection_tombstones_await(collection);
+    if (collection->metadata.has_tombstones)
+        return collection_tombstones_scan(collection, cursor, count, flags, next);
     const uint64_t all = packed_count(collection, ELEMENT_NAME);
-    const uint64_t first = rank_of_cursor(collection, cursor);
+    const uint64_t first = collection_walk_cursor_rank(collection, cursor);
     uint64_t end = all;
     if (count > 0 && first < all && count < all - first) {
         /* Names with the same hash are returned in the same call. */
         const struct slice last = packed_key_at(collection, ELEMENT_NAME, first + count - 1);
         cursor = (uint64_t)__builtin_bswap32(get_u32(last.data + ELEMENT_PREFIX_SIZE)) + 1;
-        end = rank_of_cursor(collection, cursor);
+        end = collection_walk_cursor_rank(collection, cursor);
         if (end < all) *next = cursor;
     }
     struct collection_walk *walk = collection_walk(collection, first, end - first, flags);

@@ -66,18 +66,56 @@ static void count_notes(struct counter *counter)
     counts->sections[ELEMENT_NOTES] -= rank - first;
 }
 
-/* A sorted set has at most about a hundred bounds (collection_tombstones.c). */
-static void subtract_tombstones(struct counter *counter)
+/* A position among the masks of the SCORE section. */
+struct mask_walk {
+    struct keydir_cursor cursor;
+    const struct keydir_entry *mask; /* NULL: there are no more. */
+    int64_t before;                  /* The live entries of the earlier blocks. */
+};
+
+static void set_mask(const struct counter *counter, struct mask_walk *walk,
+                     const struct keydir_entry *entry)
 {
+    const struct slice prefix = element_prefix(counter->key, counter->id, ELEMENT_SCORE_MASK);
+    walk->mask = entry != NULL && slice_has_prefix(keydir_entry_key(entry), prefix) ? entry : NULL;
+}
+
+/* Advances to the block that may hold @bound, and returns the number of its live entries. */
+static int64_t seek_mask(struct counter *counter, struct mask_walk *walk, struct slice bound)
+{
+    for (; walk->mask != NULL; set_mask(counter, walk, keydir_next(&walk->cursor))) {
+        const struct keydir_info mask = keydir_info(walk->mask);
+        const uint32_t live_count = keyed_block_live_count(mask.inline_value);
+        if (slice_compare(keyed_block_name(mask.key), keyed_block_name(bound)) >= 0)
+            return live_count;
+        walk->before += live_count;
+        counter->steps++;
+    }
+    return 0;
+}
+
+/* A sorted set has at most about a hundred bounds (collection_tombstones.c). The index does not show where a bound
+ * lies within a block. */
+static void subtract_tombstones(struct counter *counter, bool has_blocks)
+{
+    struct mask_walk masks = {0};
+    if (has_blocks) {
+        const struct slice prefix = element_prefix(counter->key, counter->id, ELEMENT_SCORE_MASK);
+        set_mask(counter, &masks, keydir_seek(counter->subkeys, prefix, &masks.cursor));
+    }
+
     const uint64_t end = rank_of(counter, ELEMENT_BOUND + 1);
     for (uint64_t at = rank_of(counter, ELEMENT_BOUND); at + 2 <= end; at += 2) {
         int64_t ranks[2];
+        int64_t margins[2];
         for (uint32_t i = 0; i < 2; i++) {
             const struct slice bound = key_at(counter, at + i);
-            ranks[i] = (int64_t)keydir_rank(counter->subkeys,
+            margins[i] = seek_mask(counter, &masks, bound);
+            ranks[i] = masks.before +
+                       (int64_t)keydir_rank(counter->subkeys,
                                             element_key_in(counter->key, bound, ELEMENT_SCORE));
         }
-        add_live(counter, ranks[0] - ranks[1], ranks[0] - ranks[1]);
+        add_live(counter, ranks[0] - ranks[1] - margins[1], ranks[0] + margins[0] - ranks[1]);
     }
 }
 
@@ -162,7 +200,7 @@ uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
         add_keyed_blocks(&counter, at);
     counts->live_min = counts->live_max = (int64_t)counts->sections[section];
     if (counts->sections[ELEMENT_NOTES] > 0) count_notes(&counter);
-    if (metadata->has_tombstones) subtract_tombstones(&counter);
+    if (metadata->has_tombstones) subtract_tombstones(&counter, has_blocks);
     if (has_blocks && !keyed_block_is_type(type)) {
         add_blocks(&counter);
         subtract_masks(&counter);

@@ -18,7 +18,7 @@ struct consistency_counts {
     /* The subkeys of storage/format/stream_notes.h, which `sections` omits: those of delivery indexes, and by tag. */
     uint64_t indexed_count, tagged[STREAM_TAG_QUEUE - STREAM_TAG_SETTINGS + 1];
     /* Bounds on the number of elements, including those in blocks and excluding those under range tombstones. They
-     * differ only if the steps did not suffice. */
+     * differ only if the steps did not suffice, or if a range tombstone may end within a block. */
     int64_t live_min, live_max;
     bool is_garbage; /* The garbage collector is deleting the subkeys. */
 };

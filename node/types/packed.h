@@ -39,7 +39,8 @@ static inline bool packed_exists(struct collection *collection)
 static inline bool packed_has_entries(struct collection *collection,
                                       const struct order_range *loose)
 {
-    return (collection->is_changed || order_count(loose) < collection->metadata.count) &&
+    return (collection->is_changed || collection->metadata.has_tombstones ||
+            order_count(loose) < collection->metadata.count) &&
            packed_exists(collection);
 }
 

@@ -120,9 +120,10 @@ class Following(BlocksTest):
         self.catch_up(self.export, client, self.theirs)
         self.assertEqual([], self.theirs.pipeline([("MULTI",), ("EXEC",)])[1])
 
-        # Two deltas, and more rewritten blocks in one batch than a trim would have expanded.
+        # A delta, a range tombstone, and more rewritten blocks in one batch than a trim would have expanded.
         bulk = [("SREM", "members", *range(5000)), ("ZREMRANGEBYSCORE", "scores", 9, 5000), *(("LPUSH", at, "x") for at in range(80))]
         for number in range(200 if harness.LONG else 12):
+            client.call("CONFIG", "SET", "range-tombstone-above", 2048 if number % 2 else 2)
             self.export.process.send_signal(signal.SIGSTOP)
             for commands in (bulk if number == 0 else [], [], []):
                 run(client, [*commands, *(random_packed_command(rng) for _ in range(6)), ("KV.COMPACT",)])
@@ -212,25 +213,36 @@ class Blocks(BlocksTest):
         packed.wait_packed(self.node, 13_000)
         client.call("CONFIG", "SET", "block-entries", 0)
         typed.fill(self.node, 0, None, packed.changed_rows)
-        client.call("ZREMRANGEBYSCORE", "scores", 9, 5000)
-        unmerged, state = client.call("KV.GET", "scores")[1], content(client)
+        points = []  # Before the merge of a delta, and before the purge of a range tombstone.
+        for command in (("SREM", "members", *range(9, 5000)), ("ZREMRANGEBYSCORE", "scores", 9, 5000)):
+            client.call(*command)
+            points.append((client.call("KV.GET", command[1])[1], content(client)))
         self.kvctl(self.cluster, "check")
 
         backup, rdb = self.save(), os.path.join(self.cluster.directory, "dump.rdb")
         self.kvctl(self.cluster, "export", rdb, "--format", "redis")
-        other, node = self.restore(backup, "--rev", unmerged)
-        with node.client(60) as theirs:
-            self.assert_same(state, theirs)
-            for source in ([rdb], [backup], [backup, "--rev", unmerged]):
-                theirs.call("FLUSHALL")
-                self.kvctl(other, "import", *source)
+        for revision, state in points:
+            other, node = self.restore(backup, "--rev", revision)
+            with node.client(60) as theirs:
                 self.assert_same(state, theirs)
+                latest = [[rdb], [backup]] if revision == points[-1][0] else []
+                for source in ([backup, "--rev", revision], *latest):
+                    theirs.call("FLUSHALL")
+                    self.kvctl(other, "import", *source)
+                    self.assert_same(state, theirs)
 
-    def test_u8_a_directory_with_keyed_blocks(self):
+    def test_u8_a_directory_with_keyed_blocks_and_an_unpurged_tombstone(self):
         with Cluster(1, start=False, **golden.OPTIONS) as cluster:
-            unpack(os.path.join(FOLDER, "packed.tar.gz"), cluster.nodes[0].data)
-            self.assertEqual({"name", "score", "position"}, set(re.findall(r"section=(\w+)-block", self.dump(cluster))))
-            packed.verify(cluster.nodes[0].start().wait_serving())
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "packed.tar.gz"), node.data)
+            dump = self.dump(cluster)
+            self.assertEqual({"name", "score", "position"}, set(re.findall(r"section=(\w+)-block", dump)))
+            self.assertEqual(1, dump.count("chore=purge"))
+            typed.verify(node.start().wait_serving(), 1, None, packed.trimmed_rows)
+            packed.verify(node)
+            node.call("FLUSHDB", timeout=60)
+            # Two members in at most four blocks, with their masks and the marker.
+            wait_until("the purge completes", lambda: metric(node, "elements") <= 9, 60)
 
     def test_a_restore_never_separates_a_block_from_its_deletes(self):
         self.start().call("RPUSH", "list", *range(300))

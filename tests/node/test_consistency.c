@@ -357,6 +357,26 @@ TEST(consistency, members_under_range_tombstones_do_not_count)
     end_without_garbage();
 }
 
+TEST(consistency, a_loss_is_found_beside_range_tombstones_in_blocks)
+{
+    begin();
+    fill(1, 300);
+    build_blocks(3);
+    fixture.config.range_tombstone_count = 10;
+    shard()->gc.next_ms = fixture.now_ms + 60000;
+    EXPECT_TEXT(ask("zremrangebyscore z 11 100\r\nzremrangebyscore z 201 250\r\nzadd z 50 50"),
+                ":90 :50 :1 ");
+    const struct result result = check();
+    EXPECT_TEXT(result.corrupt, "");
+    EXPECT_EQ(result.approximate_count, 1); /* The bounds lie somewhere within their blocks. */
+
+    lose("z", ELEMENT_SCORE_BLOCK, 40, 10);
+    lose("z", ELEMENT_SCORE_MASK, 40, 10);
+    expect_corrupt("its size differs");
+    shard()->gc.next_ms = 0;
+    end_without_garbage();
+}
+
 /* Returns how often the scans had to wait. */
 static uint64_t check_during(const char *script)
 {

@@ -562,11 +562,11 @@ bool dataset_next(struct dataset_cursor *cursor, struct dataset_item *item)
 {
     struct dataset_item *loose = &cursor->loose;
     if (loose->entry == NULL && !next_loose(cursor, loose)) loose->entry = NULL;
-    if (peek_blocks(cursor, item) &&
-        (loose->entry == NULL ||
-         slice_compare(keyed_block_name(item->key), keyed_block_name(loose->key)) < 0)) {
+    while (peek_blocks(cursor, item) &&
+           (loose->entry == NULL ||
+            slice_compare(keyed_block_name(item->key), keyed_block_name(loose->key)) < 0)) {
         cursor->blocks.item.block_at++;
-        return true;
+        if (cursor->bounds == NULL || !is_under_tombstone(cursor, item->key)) return true;
     }
     if (loose->entry == NULL || cursor->dataset->error != NULL) return false;
     *item = *loose;

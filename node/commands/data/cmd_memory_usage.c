@@ -89,6 +89,25 @@ static bool add_section(struct estimate *estimate, const struct element_id *id, 
     return true;
 }
 
+/* Includes the members under range tombstones. */
+static uint64_t count_stored_members(struct eval *eval, const struct element_id *id)
+{
+    const uint16_t space = space_of_elements(eval->database);
+    const bool is_applied = eval->is_local || eval->is_applied;
+    const struct order_range loose = order_range(eval->shard, space, id, ELEMENT_SCORE, is_applied);
+    const struct order_range masks = order_range(eval->shard, space, id, ELEMENT_SCORE_MASK,
+                                                 is_applied);
+    uint64_t count = order_count(&loose);
+    work_charge_units(&eval->shard->work, order_count(&masks));
+    for (uint64_t rank = 0; rank < order_count(&masks); rank++) {
+        const struct keydir_entry *mask = NULL;
+        order_list(&masks, rank, 1, &mask);
+        count += keyed_block_live_count(
+            view_find(eval->shard, space, keydir_entry_key(mask), is_applied).value);
+    }
+    return count;
+}
+
 static bool add_elements(struct estimate *estimate, enum key_type type,
                          const struct metadata *metadata, uint64_t *total)
 {
@@ -103,12 +122,9 @@ static bool add_elements(struct estimate *estimate, enum key_type type,
     }
     if (type == KEY_HASH) return add_section(estimate, &metadata->id, ELEMENT_DUE, total);
     if (metadata->has_tombstones) { /* Deleted members do not count. */
-        struct eval *eval = estimate->eval;
-        const struct order_range stored = order_range(
-            eval->shard, space_of_elements(eval->database), &metadata->id, ELEMENT_SCORE,
-            eval->is_local || eval->is_applied);
-        if (order_count(&stored) > metadata->count)
-            *total = *total / order_count(&stored) * metadata->count;
+        const uint64_t stored_count = count_stored_members(estimate->eval, &metadata->id);
+        if (stored_count > metadata->count)
+            *total = (uint64_t)((double)*total / (double)stored_count * (double)metadata->count);
     }
     if (type != KEY_LIST && type != KEY_STREAM) return true;
     return add_section(estimate, &metadata->id, ELEMENT_BLOCK, total) &&

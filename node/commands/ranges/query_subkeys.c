@@ -199,7 +199,6 @@ static bool is_live(const struct query *query, const struct section *section,
 {
     const struct keydir_info info = keydir_info(side->entry);
     const uint8_t removal = EFFECT_DELETE;
-    if (query->subkeys.is_deleted) return false;
     if (info.revision == 0 || moment_passed(query->subkeys.now, info.expiry_ms)) return false;
     return side != &section->delta || !info.is_inline ||
            !slice_equal(info.inline_value, slice_of(&removal, 1));
@@ -216,7 +215,7 @@ static enum err merge_next(struct query *query, struct eval *eval, struct sectio
     }
     if (query->stage == QUERY_COUNT) {
         query->count += is_live(query, loose, side);
-    } else if (is_live(query, loose, side)) {
+    } else if (!query->subkeys.is_deleted && is_live(query, loose, side)) {
         const enum err err = query_send(query, eval, side->past, &side->walk, side->entry, budget);
         if (err != OK) return err;
     }
@@ -287,14 +286,15 @@ static enum err next_block(struct query *query, struct eval *eval, struct sectio
     return OK;
 }
 
-/* Passes the next entry of the current block, and sends it if it is live. False if @loose comes first. */
+/* Passes the next entry of the current block, and sends it if it is live. False if @loose comes first,
+ * which may be the bound of a range tombstone. */
 static bool next_in_block(struct query *query, struct eval *eval, const struct side *loose,
                           enum err *err)
 {
     struct query_subkeys *subkeys = &query->subkeys;
     struct element element = block_entry(&subkeys->block, subkeys->block_at);
-    if (loose != NULL && slice_compare(key_suffix(loose), element.name) < 0) return false;
-    if (block_mask_has(&subkeys->mask, subkeys->block_at++)) return true;
+    if (loose != NULL && slice_compare(key_suffix(loose), element.name) <= 0) return false;
+    if (block_mask_has(&subkeys->mask, subkeys->block_at++) || subkeys->is_deleted) return true;
 
     struct keyed_block_key key;
     const enum key_type type = subkeys->to.type;

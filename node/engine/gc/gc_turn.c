@@ -212,11 +212,12 @@ static void purge_tombstones(struct gc_slice *work)
     while (has_budget(work) && next_task(work, &gc_tasks)) {
         if (gc_tasks.info.key.size != 1 + ELEMENT_ID_SIZE) continue;
         const struct element_id id = element_id_at(gc_tasks.info.key.data + 1);
-        work->has_garbage_left |= !purge_some(work->shard, work->space, &id,
-                                              work->end - open->effect_count);
+        work->has_garbage_left |= purge_some(work->shard, work->space, &id,
+                                             work->end - open->effect_count);
     }
     work->reclaimed_count += open->effect_count - before;
-    work->has_gc_tasks = work->is_urgent = true;
+    work->has_gc_tasks = true;
+    work->is_urgent |= open->effect_count > before;
 }
 
 static void schedule_timers(const struct gc_slice *work, int64_t left_ms)
@@ -351,6 +352,7 @@ NOINLINE void gc_turn(struct shard *shard, uint64_t now_ms)
         fetch_end(gc->fetch);
         gc->fetch = NULL;
     }
+    if (!work.has_gc_tasks) purge_end_reads(shard);
     if (shard->batches.open->effect_count > before) gc->batch = shard->batches.open->number;
     gc->has_gc_tasks = work.has_gc_tasks;
     if (gc->stalls_writes) shard->core->more = true; /* The stall may end here. */

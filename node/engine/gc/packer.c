@@ -267,7 +267,7 @@ static enum packer_outcome visit(struct packer *packer, struct packer_work *work
     if (item.flight != 0 || revision_index(item.revision) > packer->idle_index) return PACKER_END;
     if (use_counts_is_hot(&packer->uses, hash_of(&metadata.id))) return PACKER_FAILED;
 
-    /* Range tombstones need loose members. A live key has a garbage mark only if it is corrupt. */
+    /* A purge changes masks without the metadata. A live key has a garbage mark only if it is corrupt. */
     if (has_gc_task(work, ELEMENT_PURGE) || has_gc_task(work, ELEMENT_GARBAGE))
         return PACKER_FAILED;
     if (progress->revision != item.revision)

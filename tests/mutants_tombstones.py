@@ -1,0 +1,19 @@
+"""Mutants of range tombstones in packed sorted sets, for tests/mutants.py."""
+
+UNIT = ["test_packed_tombstones"]
+MIXED = ["sim --mixed"]
+
+MUTANTS = [
+    ("packed tombstones: the purge leaves a name in its block", "node/engine/gc/purge.c",
+     "mask_entry(purge, name_place);", "if (is_long) mask_entry(purge, name_place);", MIXED),
+    ("packed tombstones: the rank of a bound ignores the blocks", "node/types/collection_tombstones.c",
+     "if (!packed_exists(zset)) return order_rank(", "if (!zset->is_fresh) return order_rank(", MIXED),
+    ("packed tombstones: a scan returns removed members", "node/types/collection_tombstones.c",
+     "return collection_tombstones_cover(zset);", "return collection_tombstones_cover(zset) && zset->is_fresh;", UNIT),
+    ("packed tombstones: the purge moves the ranks of a job", "node/engine/gc/purge.c",
+     "if (jobs_shadow(&shard->jobs, purge->id)) {", "if (shard->jobs.running != NULL) {", UNIT),
+    ("packed tombstones: jobs starve the purge", "node/engine/gc/purge.c",
+     "shard->gc.blocked_purge = *purge->id;", "", UNIT),
+    ("packed tombstones: KV.GET returns the removed members of blocks", "node/commands/ranges/query_subkeys.c",
+     "subkeys->block_at++) || subkeys->is_deleted)", "subkeys->block_at++))", UNIT),
+]
