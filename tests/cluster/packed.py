@@ -17,6 +17,7 @@ EAGER = {"block_entries": 32, "block_after": 0, "string_chunk_size": 16}
 COUNT = 160
 NAMES = [b"name %03d;" % at * (30 if at % 50 == 7 else 1) for at in range(COUNT)]  # Some are long names.
 TEXT = b"".join(NAMES)[:2000]
+TRIMMED_COUNT = 5000
 
 
 def rows(_):
@@ -35,14 +36,21 @@ def changed_rows(_):
     yield ("SETRANGE", "string", 101, bytes(50)), ("GET", "string"), b"\0" + TEXT[:100] + bytes(50) + TEXT[150:]
 
 
+def trimmed_rows(_):
+    """The last command writes a range tombstone."""
+    members = [b"%d" % at for at in range(TRIMMED_COUNT)]
+    yield ("ZADD", "trimmed", *(word for pair in enumerate(members) for word in pair)), ("ZSCORE", "trimmed", members[-2]), None
+    yield ("ZREMRANGEBYRANK", "trimmed", 1, -2), ("ZRANGE", "trimmed", 0, -1), [members[0], members[-1]]
+
+
 def wait_packed(node, count=5 * COUNT):
     """Until nearly all of `count` subkeys are in blocks."""
     wait_until("the subkeys are in blocks", lambda: 0 < metric(node, "elements") <= count // 10, 60)
 
 
-def fill(node):
+def fill(node, count=5 * COUNT):
     typed.fill(node, 0, None, rows)
-    wait_packed(node)
+    wait_packed(node, count)
     node.call("CONFIG", "SET", "block-entries", 0)
     typed.fill(node, 0, None, changed_rows)
 
@@ -55,8 +63,13 @@ def main():
     harness.BIN = os.path.abspath(sys.argv[1])
     with Cluster(1, **golden.OPTIONS, **EAGER) as cluster:
         node = cluster.nodes[0]
-        fill(node)
-        node.kill()
+        (add, *_), (trim, *_) = trimmed_rows(None)
+        with node.client(60) as client:
+            client.call("SELECT", 1)
+            client.call(*add)
+            fill(node, 5 * COUNT + 2 * TRIMMED_COUNT)
+            client.call(*trim)
+        node.kill()  # test_blocks.py checks that this interrupted the purge.
         golden.pack(node.data, sys.argv[2])
 
 
