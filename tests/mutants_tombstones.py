@@ -1,4 +1,4 @@
-"""Mutants of range tombstones in packed sorted sets, for tests/mutants.py."""
+"""Mutants of range tombstones in packed sorted sets, and of the shortcuts to cached blocks, for tests/mutants.py."""
 
 UNIT = ["test_packed_tombstones"]
 MIXED = ["sim --mixed"]
@@ -16,4 +16,6 @@ MUTANTS = [
      "shard->gc.blocked_purge = *purge->id;", "", UNIT),
     ("packed tombstones: KV.GET returns the removed members of blocks", "node/commands/ranges/query_subkeys.c",
      "subkeys->block_at++) || subkeys->is_deleted)", "subkeys->block_at++))", UNIT),
+    ("packed reads: a shortcut leads to a replaced block", "node/types/packed.c",
+     "if (mask.revision != slot->mask_revision) return false;", "if (!mask.has_value) return false;", ["test_packing"]),
 ]

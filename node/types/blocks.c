@@ -104,18 +104,26 @@ struct block_mask blocks_mask(const struct collection *collection, const struct 
     return mask_of(collection, &item, false);
 }
 
+/* The bucket (block_cache.h) of a list position. */
+static uint64_t bucket_of(struct slice name)
+{
+    return element_number(name.data) / BLOCK_CACHE_BUCKET_COUNT;
+}
+
 /* Returns the cached block that covers @name, if it still exists. */
 static const struct block_cache_slot *find_cached(const struct collection *collection,
                                                   struct slice name)
 {
-    const struct block_cache_slot *slot = block_cache_guess(&collection->eval->shard->block_cache,
-                                                            &collection->metadata.id, name);
+    struct block_cache *cache = &collection->eval->shard->block_cache;
+    const struct block_cache_slot *slot = block_cache_guess(cache, &collection->metadata.id, name);
+    if (slot == NULL && name.size == block_name_size(KEY_LIST)) {
+        slot = block_cache_shortcut(cache, &collection->metadata.id, bucket_of(name));
+        if (slot != NULL && !block_covers(&slot->block.key, name)) return NULL;
+    }
     if (slot == NULL || slot->revision == 0) return NULL;
     const struct item item = find_subkey(collection,
                                          blocks_key(collection, ELEMENT_BLOCK, &slot->block.key));
-    return item.revision == slot->revision
-               ? block_cache_find(&collection->eval->shard->block_cache, item.revision)
-               : NULL;
+    return item.revision == slot->revision ? block_cache_find(cache, item.revision) : NULL;
 }
 
 bool blocks_first(const struct collection *collection, const struct blocks_span *span,
@@ -195,7 +203,14 @@ bool blocks_find(struct collection *collection, struct slice name, uint32_t *at)
         if (!blocks_first(collection, &span, ref)) return false;
         if (!element_id_is_none(&collection->metadata.delta)) apply_delta(collection, ref);
     }
-    return ref->key.count > 0 && block_find(blocks_load(collection, ref), &ref->mask, name, at);
+    if (ref->key.count == 0) return false;
+
+    const bool is_searched = ref->slot == NULL;
+    const struct block *block = blocks_load(collection, ref);
+    if (is_searched && name.size == block_name_size(KEY_LIST))
+        block_cache_set_shortcut(&collection->eval->shard->block_cache, bucket_of(name),
+                                 ref->slot->revision, 0);
+    return block_find(block, &ref->mask, name, at);
 }
 
 bool blocks_get(struct collection *collection, struct slice name, struct slice *value)
@@ -203,5 +218,18 @@ bool blocks_get(struct collection *collection, struct slice name, struct slice *
     uint32_t at = 0;
     if (!blocks_find(collection, name, &at)) return false;
     if (value != NULL) *value = block_entry(&collection->blocks->named.slot->block, at).value;
+    return true;
+}
+
+FLATTEN NOINLINE bool blocks_get_cached(const struct collection *list, struct slice name,
+                                        struct slice *value)
+{
+    const struct block_cache_slot *slot = find_cached(list, name);
+    if (slot == NULL) return false;
+
+    uint32_t at = 0;
+    const struct block_mask mask = blocks_mask(list, &slot->block.key);
+    if (!block_find(&slot->block, &mask, name, &at)) return false;
+    *value = block_entry(&slot->block, at).value;
     return true;
 }

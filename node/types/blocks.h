@@ -95,6 +95,8 @@ const struct block *blocks_load(const struct collection *collection, struct bloc
 bool blocks_find(struct collection *collection, struct slice name, uint32_t *at);
 /* Like blocks_find(). @value may be NULL, and is borrowed like a block. */
 bool blocks_get(struct collection *collection, struct slice name, struct slice *value);
+/* Like blocks_get() for an unchanged list, but false also if the cache does not know the block. Does not pause. */
+bool blocks_get_cached(const struct collection *list, struct slice name, struct slice *value);
 
 /* ---- blocks_cursor.c ------------------------------------------------------------------------- */
 

@@ -36,7 +36,7 @@ static FLATTEN bool find_subkey(struct collection *collection, struct slice name
 {
     (void)collection_name_key(collection, name);
     found->item = collection_subkeys_find(collection, &found->has_kind);
-    if (!found->item.exists && packed_exists(collection)) found->item = packed_find(collection);
+    if (!found->item.exists && packed_may_exist(collection)) found->item = packed_find(collection);
     found->sort_key = name;
     return found->item.exists;
 }

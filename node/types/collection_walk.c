@@ -193,12 +193,32 @@ static NOINLINE bool read_live_run(struct collection_walk *walk)
     return true;
 }
 
+/* A single entry of a dense list needs no cursor if its block is cached. */
+static bool read_cached_entry(struct collection_walk *walk, struct element *element)
+{
+    const struct collection *list = walk->collection;
+    const uint64_t position = __builtin_bswap64(list->metadata.first + walk->rank);
+    const struct slice name = slice_of(&position, sizeof position);
+    struct slice value;
+    task_work(list->eval, 1);
+    if (!blocks_get_cached(list, name, &value)) return false;
+
+    walk->room.used = 0;
+    *element = (struct element){.name = collection_buffer_copy(list->eval, &walk->room, name)};
+    element->value = collection_buffer_copy(list->eval, &walk->room, value);
+    advance(walk, 1);
+    return true;
+}
+
 static NOINLINE bool next_with_blocks(struct collection_walk *walk, struct element *element)
 {
     struct eval *eval = walk->collection->eval;
     struct blocks_cursor single;
     struct blocks_cursor *cursor = walk->cursor;
     if (cursor == NULL) {
+        if (walk->left == 1 && walk->is_dense && (walk->flags & WALK_NAMES) == 0 &&
+            !walk->collection->is_changed && read_cached_entry(walk, element))
+            return true;
         if (walk->left > 1) walk->cursor = task_alloc(eval, sizeof *cursor);
         cursor = walk->left > 1 ? walk->cursor : &single;
         blocks_cursor_at(cursor, walk->collection, walk->rank, walk->left, walk->flags);

@@ -138,16 +138,80 @@ NOINLINE bool packed_locate(struct collection *collection, struct packed_place *
     return is_live;
 }
 
-static struct item item_at(const struct packed_place *place)
+static struct item item_with(struct slice value)
 {
     return (struct item){
-        .exists = true, .has_value = true, .value = place->value, .previous = PACKED_PREVIOUS};
+        .exists = true, .has_value = true, .value = value, .previous = PACKED_PREVIOUS};
 }
 
-NOINLINE struct item packed_find(struct collection *collection)
+/* The bucket (block_cache.h) of the NAME subkey in shard.element_key, whose hash is uniformly distributed. */
+static uint64_t bucket_of(const struct collection *collection)
 {
+    const uint8_t *name = collection->eval->shard->element_key.data + ELEMENT_PREFIX_SIZE;
+    const int bit_count = 63 - __builtin_clzll(
+                                   collection->metadata.count / BLOCK_CACHE_BUCKET_COUNT | 1);
+    return (uint64_t)__builtin_bswap32(get_u32(name)) << bit_count >> 32;
+}
+
+/* Finds that subkey with one lookup in the index. False if no valid shortcut leads to its block. */
+static bool find_by_shortcut(const struct collection *collection, struct item *item)
+{
+    struct shard *shard = collection->eval->shard;
+    if (shard->block_cache.shortcuts == NULL || !element_id_is_none(&collection->metadata.delta))
+        return false;
+    const struct block_cache_slot *slot = block_cache_shortcut(
+        &shard->block_cache, &collection->metadata.id, bucket_of(collection));
+    if (slot == NULL || slot->mask_revision == 0) return false;
+
+    /* A name before the first entry may belong to an earlier block. */
+    const struct block *block = &slot->block;
+    const struct slice name = keyed_block_name(buf_slice(&shard->element_key));
+    const uint32_t at = block_rank(block, name);
+    if (at == block->key.count) return false;
+    const struct element entry = block_entry(block, at);
+    const bool is_equal = slice_equal(entry.name, name);
+    if (at == 0 && !is_equal) return false;
+
+    struct keyed_block_key key;
+    const struct item mask = view_find(
+        shard, collection_space(collection),
+        keyed_block_key_make(&key, collection->metadata.id.bytes, ELEMENT_NAME_MASK,
+                             block_entry(block, block->key.count - 1u).name),
+        collection_is_applied(collection));
+    if (mask.revision != slot->mask_revision) return false;
+
+    collection->eval->task->units -= 2;
+    *item = is_equal && !block_mask_has((const struct block_mask *)mask.value.data, at)
+                ? item_with(entry.value)
+                : (struct item){0};
+    return true;
+}
+
+/* Call after the block at @key was read. A mask in flight has no revision by which to validate the shortcut. */
+static void set_shortcut(const struct collection *collection, struct keyed_block_key *key)
+{
+    struct shard *shard = collection->eval->shard;
+    const uint16_t space = collection_space(collection);
+    const bool is_applied = collection_is_applied(collection);
+    const struct item mask = view_find(shard, space, keyed_block_key_in(key, ELEMENT_NAME_MASK),
+                                       is_applied);
+    if (mask.revision == 0) return;
+    const struct item block = view_find(shard, space, keyed_block_key_in(key, ELEMENT_NAME_BLOCK),
+                                        is_applied);
+    block_cache_set_shortcut(&shard->block_cache, bucket_of(collection), block.revision,
+                             mask.revision);
+}
+
+FLATTEN NOINLINE struct item packed_find(struct collection *collection)
+{
+    struct item item = {0};
+    if (find_by_shortcut(collection, &item) || !packed_exists(collection)) return item;
+
     struct packed_place place;
-    return packed_locate(collection, &place) ? item_at(&place) : (struct item){0};
+    place.mask.count = 0; /* It stays 0 if no block may hold the subkey. */
+    if (packed_locate(collection, &place)) item = item_with(place.value);
+    if (place.mask.count > 0) set_shortcut(collection, &place.key);
+    return item;
 }
 
 NOINLINE struct item packed_item(struct collection *collection, struct slice subkey)
@@ -158,7 +222,7 @@ NOINLINE struct item packed_item(struct collection *collection, struct slice sub
     if (item.exists || !packed_exists(collection)) return item;
     (void)element_key_in(&shard->element_key, subkey, subkey.data[ELEMENT_ID_SIZE]);
     struct packed_place place;
-    return locate(collection, &place) ? item_at(&place) : item;
+    return locate(collection, &place) ? item_with(place.value) : item;
 }
 
 /* ---- counting -------------------------------------------------------------------------------- */

@@ -35,7 +35,12 @@ static inline bool packed_exists(struct collection *collection)
     if (!collection->knows_blocks) packed_open(collection);
     return collection->is_packed;
 }
-/* The same for one section. Saves the lookup if all elements are among its @loose subkeys. */
+/* Like packed_exists(), but true if that would need a lookup. */
+static inline bool packed_may_exist(const struct collection *collection)
+{
+    return !collection->is_fresh && (collection->is_packed || !collection->knows_blocks);
+}
+/* packed_exists() for one section. Saves the lookup if all elements are among its @loose subkeys. */
 static inline bool packed_has_entries(struct collection *collection,
                                       const struct order_range *loose)
 {
@@ -45,8 +50,9 @@ static inline bool packed_has_entries(struct collection *collection,
 }
 
 /* These look only in the blocks for the subkey in shard.element_key, and leave it there. Like packed_rank(), they
- * call task_release_values(). */
+ * may call task_release_values(). */
 bool packed_locate(struct collection *collection, struct packed_place *place);
+/* Only for NAME subkeys. It requires no more than packed_may_exist(). */
 struct item packed_find(struct collection *collection);
 
 /* The remaining functions also accept a collection without blocks. */

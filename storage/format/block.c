@@ -110,9 +110,30 @@ void block_close(struct block *block)
     block->key = (struct block_key){0};
 }
 
+/* Every name in a keyed block begins with a number of at least 4 bytes, which nearly always decides. */
+static uint32_t keyed_rank(const struct block *block, struct slice name)
+{
+    const uint32_t number = __builtin_bswap32(get_u32(name.data));
+    const uint8_t *bytes = block->bytes.data;
+    uint32_t low = 0;
+    for (uint32_t end = block->key.count; low < end;) {
+        const uint32_t middle = (low + end) / 2;
+        const uint8_t *other = bytes + block->offsets[middle];
+        const uint32_t other_number = __builtin_bswap32(get_u32(other));
+        if (other_number != number ? other_number < number
+                                   : slice_compare(slice_of(other, bytes[2 + middle]), name) < 0) {
+            low = middle + 1;
+        } else {
+            end = middle;
+        }
+    }
+    return low;
+}
+
 uint32_t block_rank(const struct block *block, struct slice name)
 {
     uint32_t low = 0;
+    if (block->key.name_size == 0 && name.size >= sizeof(uint32_t)) return keyed_rank(block, name);
     if (block->key.name_size == 8 && name.size == 8) {
         /* List positions are nearly always consecutive. */
         const uint64_t at = element_number(name.data) - element_number(block->key.first);

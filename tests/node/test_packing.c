@@ -129,6 +129,26 @@ TEST(packing, a_cold_collection_is_one_read_and_a_write_does_not_unpack_it)
     end_without_garbage();
 }
 
+TEST(packing, point_reads_of_cached_blocks_see_removals_and_rewrites)
+{
+    static const char reads[] =
+        "hget h f7\r\nsismember s m7\r\nzscore z m7\r\nlindex l 6\r\nlindex l 290";
+    begin_with(300, 1);
+    pack(64);
+    fixture.config.block_after_ms = 600000;
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TEXT(ask(reads), "$2 m7 :1 $1 7 $2 m7 $4 m291 ");
+    EXPECT_TEXT(ask("hdel h f7\r\nsrem s m7\r\nzrem z m7\r\nlset l 6 v"), ":1 :1 :1 +OK ");
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TEXT(ask(reads), "$-1 :0 $-1 $1 v $4 m291 ");
+
+    /* The new blocks have the keys of the old ones, which are still cached. */
+    EXPECT_TEXT(ask("hset h f7 v\r\nsadd s m7\r\nzadd z 9 m7"), ":1 :1 :1 ");
+    const uint64_t count = subkey_count();
+    pack(64);
+    EXPECT_LT(subkey_count(), count - 3);
+    for (uint32_t i = 0; i < 2; i++) EXPECT_TEXT(ask(reads), "$1 v :1 $1 9 $1 v $4 m291 ");
+    end_without_garbage();
+}
+
 TEST(packing, later_writes_join_the_blocks_and_sparse_blocks_merge)
 {
     begin_with(2000, 10);

@@ -3,7 +3,8 @@
 #include "storage/base/mem.h"
 #include "storage/format/keyed_block.h"
 
-#define SLOTS_SHARE 3u /* The slots themselves take at most this part of the cache. */
+#define SLOTS_SHARE 3u         /* The slots themselves take at most this part of the cache. */
+#define SHORTCUTS_PER_SLOT 32u /* Twice the buckets of a full block. */
 
 static uint64_t hash_of(uint64_t number)
 {
@@ -29,13 +30,19 @@ static const struct block_cache_slot *touch(struct block_cache *cache,
     return *hint_for(cache, &slot->id) = slot;
 }
 
-const struct block_cache_slot *block_cache_find(struct block_cache *cache, uint64_t revision)
+static struct block_cache_slot *find(struct block_cache *cache, uint64_t revision)
 {
     if (revision == 0) return NULL;
     HASHTABLE_EACH(struct block_cache_slot, slot, &cache->by_revision, hash_of(revision), link) {
-        if (slot->revision == revision) return touch(cache, slot);
+        if (slot->revision == revision) return slot;
     }
     return NULL;
+}
+
+const struct block_cache_slot *block_cache_find(struct block_cache *cache, uint64_t revision)
+{
+    struct block_cache_slot *slot = find(cache, revision);
+    return slot != NULL ? touch(cache, slot) : NULL;
 }
 
 const struct block_cache_slot *block_cache_guess(const struct block_cache *cache,
@@ -53,7 +60,7 @@ static void evict_oldest(struct block_cache *cache)
     if (slot->revision != 0) hashtable_remove(&cache->by_revision, &slot->link);
     cache->size -= slot->block.bytes.size;
     block_close(&slot->block);
-    slot->revision = slot->filled = 0;
+    slot->revision = slot->filled = slot->mask_revision = 0;
     list_remove(&slot->listed);
     list_append(&cache->empty, &slot->listed);
 }
@@ -94,6 +101,47 @@ const struct block_cache_slot *block_cache_add(struct block_cache *cache, struct
     return touch(cache, slot);
 }
 
+/* The buckets of a collection are adjacent, so they do not collide with each other. */
+static struct block_cache_slot **shortcut_for(const struct block_cache *cache,
+                                              const struct element_id *id, uint64_t bucket)
+{
+    return &cache->shortcuts[(hash_of(element_number(id->bytes + 2)) + bucket) &
+                             (cache->shortcut_count - 1)];
+}
+
+const struct block_cache_slot *block_cache_shortcut(struct block_cache *cache,
+                                                    const struct element_id *id, uint64_t bucket)
+{
+    struct block_cache_slot *slot = cache->shortcuts != NULL ? *shortcut_for(cache, id, bucket)
+                                                             : NULL;
+    return slot != NULL && slot->revision != 0 && element_id_equal(&slot->id, id)
+               ? touch(cache, slot)
+               : NULL;
+}
+
+/* The table grows with the slots, and starts empty each time. */
+static void grow_shortcuts(struct block_cache *cache)
+{
+    cache->size -= cache->shortcut_count * sizeof(void *);
+    cache->shortcut_count = SHORTCUTS_PER_SLOT;
+    while (cache->shortcut_count < cache->slot_count * SHORTCUTS_PER_SLOT)
+        cache->shortcut_count *= 2;
+    cache->size += cache->shortcut_count * sizeof(void *);
+
+    mem_free(cache->shortcuts);
+    cache->shortcuts = mem_zero(cache->shortcut_count * sizeof(void *));
+}
+
+void block_cache_set_shortcut(struct block_cache *cache, uint64_t bucket, uint64_t revision,
+                              uint64_t mask_revision)
+{
+    struct block_cache_slot *slot = find(cache, revision);
+    if (slot == NULL) return;
+    if (cache->shortcut_count < cache->slot_count * SHORTCUTS_PER_SLOT) grow_shortcuts(cache);
+    slot->mask_revision = mask_revision;
+    *shortcut_for(cache, &slot->id, bucket) = slot;
+}
+
 void block_cache_close(struct block_cache *cache)
 {
     if (cache->hints == NULL) return;
@@ -102,5 +150,6 @@ void block_cache_close(struct block_cache *cache)
         mem_free(slot);
     }
     mem_free(cache->hints);
+    mem_free(cache->shortcuts);
     *cache = (struct block_cache){0};
 }
