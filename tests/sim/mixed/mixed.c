@@ -13,6 +13,7 @@
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
 #include "tests/sim/mixed/mixed_reread.h"
+#include "tests/sim/mixed/mixed_trim.h"
 #include "tests/sim/sim_fault.h"
 #include "tests/sim/sim_run.h"
 
@@ -73,6 +74,23 @@ static void choose_features(struct mixed *mixed)
     }
 }
 
+static void choose_representations(struct mixed *mixed, struct config *chosen)
+{
+    if (mixed_one_in(mixed, 2)) chosen->index_name_size = CHOOSE(mixed, 8, 40);
+    if (mixed_one_in(mixed, 2)) chosen->range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
+    if (mixed_one_in(mixed, 2) || mixed_reread_is_chosen(mixed)) {
+        chosen->block_entry_count = CHOOSE(mixed, 2, 3, 4);
+        chosen->block_after_ms = CHOOSE(mixed, 0, 0, 100);
+    }
+    if (mixed_trim_is_chosen(mixed)) {
+        chosen->range_tombstone_count = 2;
+        chosen->block_entry_count = CHOOSE(mixed, 2, 4, 16);
+        chosen->block_after_ms = 0;
+    }
+    chosen->string_chunk_size = CHOOSE(mixed, 2, 3, 16, 100);
+    if (mixed_reread_is_chosen(mixed)) chosen->string_chunk_size = CHOOSE(mixed, 16, 40);
+}
+
 static void choose_thresholds(struct mixed *mixed)
 {
     struct sim *sim = mixed->sim;
@@ -89,14 +107,7 @@ static void choose_thresholds(struct mixed *mixed)
     if (mixed_one_in(mixed, 2)) chosen.task_effects_max = CHOOSE(mixed, 24, 60);
     if (mixed_one_in(mixed, 2)) chosen.sweep_interval_ms = 1;
     if (mixed->features.spans_deadlines) chosen.sweep_interval_ms = 1000;
-    if (mixed_one_in(mixed, 2)) chosen.index_name_size = CHOOSE(mixed, 8, 40);
-    if (mixed_one_in(mixed, 2)) chosen.range_tombstone_count = CHOOSE(mixed, 0, 2, 10);
-    if (mixed_one_in(mixed, 2) || mixed_reread_is_chosen(mixed)) {
-        chosen.block_entry_count = CHOOSE(mixed, 2, 3, 4);
-        chosen.block_after_ms = CHOOSE(mixed, 0, 0, 100);
-    }
-    chosen.string_chunk_size = CHOOSE(mixed, 2, 3, 16, 100);
-    if (mixed_reread_is_chosen(mixed)) chosen.string_chunk_size = CHOOSE(mixed, 16, 40);
+    choose_representations(mixed, &chosen);
     if (mixed->features.has_index_limit) chosen.max_index_memory = CHOOSE(mixed, 16, 30, 100) * KIB;
     if (mixed_one_in(mixed, 3))
         chosen.memory_size = 128 * MIB; /* The growth of commands is measured. */
@@ -311,6 +322,7 @@ bool mixed_run(struct sim *sim)
     choose_features(mixed);
     if (sim->options.races) mixed_race_choose_features(mixed);
     if (mixed_reread_is_chosen(mixed)) mixed_reread_choose_features(mixed);
+    if (mixed_trim_is_chosen(mixed)) mixed_trim_choose_features(mixed);
     choose_thresholds(mixed);
     mixed_form_start(mixed);
     mixed_access_start(mixed);

@@ -10,6 +10,7 @@
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/sim/mixed/mixed_reference.h"
 #include "tests/sim/mixed/mixed_reread.h"
+#include "tests/sim/mixed/mixed_trim.h"
 
 #define ESSENTIAL_WEIGHT 5u
 #define LONG_TTL_COUNT 200003u /* A prime, so that any step visits each number once. */
@@ -348,10 +349,11 @@ void mixed_form_choose(struct mixed *mixed, struct mixed_part *part,
                        const void *context)
 {
     const struct mixed_generator *generator = &mixed->generator;
+    enum mixed_check check = CHECK_EXACT;
     const char *text = mixed_reread_form(mixed);
-    if (text != NULL &&
-        fits(command_find(slice_of(text, strcspn(text, " "))), CHECK_EXACT, context)) {
-        part->check = CHECK_EXACT;
+    if (text == NULL) text = mixed_trim_form(mixed, &check);
+    if (text != NULL && fits(command_find(slice_of(text, strcspn(text, " "))), check, context)) {
+        part->check = check;
         mixed_form_expand(mixed, part, text, 0);
         return;
     }
