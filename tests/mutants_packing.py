@@ -1,6 +1,7 @@
 """Mutants of the packing of idle collections, for tests/mutants.py."""
 
 UNIT = ["test_packing"]
+ROOM = ["test_packable"]
 
 MUTANTS = [
     ("packing: a write leaves the element live in its block", "node/types/collection_subkeys.c",
@@ -17,4 +18,11 @@ MUTANTS = [
      "shard->memory.reserve_size / 2", "0", UNIT),
     ("packing: a block hides a write from KV.NEWER", "node/engine/gc/packer_rewrite.c",
      "if (revision > newest) newest = revision;", "if (newest == 0) newest = revision;", ["test_receipt"]),
+    ("packing: hot collections stay loose while writes get OOM", "node/engine/gc/packer.c",
+     "hash_of(&metadata.id)) && !packer_is_packing_all(shard))", "hash_of(&metadata.id)))", ROOM),
+    ("packing: every write on a full index waits for a pass", "node/engine/memory/packable.c",
+     "packable->baselines[i] = smaller(left_count, packable->subkey_count);",
+     "packable->baselines[i] = smaller(left_count, 0);", ROOM),
+    ("packing: a transaction waits for room without a deadline", "node/engine/jobs/write_set_commit.c",
+     "job->core->now_ms + RECLAIM_LARGE_WAIT_MS", "UINT64_MAX", ROOM),
 ]

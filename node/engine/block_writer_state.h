@@ -2,6 +2,7 @@
 #ifndef KV_ENGINE_BLOCK_WRITER_STATE_H
 #define KV_ENGINE_BLOCK_WRITER_STATE_H
 
+#include "node/engine/memory/packable.h"
 #include "storage/format/effect.h"
 #include "storage/format/metadata.h"
 
@@ -42,6 +43,7 @@ struct block_writer {
     struct fetch *fetch;
     struct buf key;
     struct packer *packer; /* node/engine/gc/packer.h; NULL: not needed yet. */
+    struct packable packable;
 };
 
 #endif

@@ -90,24 +90,6 @@ class BulkLoad(Case):
             self.assertEqual((done.returncode, client.call("DBSIZE")), (0, 60), done.stderr)
 
 
-class PackedOverwrites(Case):
-    def test_overwrites_of_the_same_size_continue_on_a_full_index(self):
-        cluster, client = self.single(memory_limit="128mb", segment_size=None)
-
-        def writes(value):
-            return [("HSET", "hash", *(word for field in range(first, first + 50) for word in (f"{field:040}", value)))
-                    for first in range(0, 30_000, 50)]
-
-        def is_full():
-            return "OOM" in str(client.pipeline([("SET", random.randbytes(1000), 1) for _ in range(2000)])[-1])
-
-        run(client, writes("a" * 50))
-        pack(self, cluster, client)
-        wait_until("the index is full", is_full, PATIENCE)
-        with expected_failure("OOM"):
-            self.assertEqual({ask(client, *write) for write in writes("b" * 50)}, {0})
-
-
 class PackedRangeRemoval(Case):
     def test_a_large_removal_logs_little_before_its_reply(self):
         cluster, client = self.single()

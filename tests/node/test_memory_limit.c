@@ -113,6 +113,7 @@ TEST(memory_limit, one_long_command_cannot_overshoot)
 {
     begin_limited();
     fixture.config.transaction_memory_size = 64 * MIB;
+    fixture.config.block_entry_count = 0; /* A copy of the packed list would fit. */
     EXPECT_BEGINS(run("for i = 1, 40000 do redis.call('set', i, i) end"), OOM);
     (void)run("for i = 1, 6000 do redis.call('lpush', 'queue', i) end");
     EXPECT_BEGINS(ask("copy queue second"), OOM);

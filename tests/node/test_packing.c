@@ -336,7 +336,7 @@ TEST(packing, a_full_index_accepts_overwrites_and_removals)
 {
     begin_with(3000, 1);
     pack(256);
-    fixture.config.block_after_ms = 600000;
+    fixture.config.block_entry_count = 0; /* Or the writes would wait for packing. */
     fixture.config.memory_size = 8 * MIB; /* 1 MiB of index, and a reserve of 128 KiB. */
     pass(1000);
     expect_overwrites_and_removals();

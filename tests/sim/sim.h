@@ -160,7 +160,7 @@ struct sim_counts {
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
     /* The mixed workload. */
     uint64_t mixed_writes, mixed_reads, mixed_expiries, mixed_field_expiries, mixed_evictions;
-    uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs;
+    uint64_t mixed_ooms, mixed_denials, mixed_blocks, mixed_jobs, mixed_packing_waits;
     uint64_t mixed_messages, mixed_times, mixed_stalls, mixed_foreign_onces, mixed_workers_closed;
     uint64_t mixed_sweeps, autopilot_actions;
     /* Replies that were verified to deny a key, to omit one, and to reject an internal command. */

@@ -309,7 +309,7 @@ static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
     struct eviction *eviction = &shard->eviction;
     struct eviction_limit *limit = &eviction->limits[at];
     uint64_t excess = excess_of(shard, at);
-    /* Expired keys go first. Writes wait for them as they would for eviction. */
+    /* Expiry and packing go first. Writes wait for them as they would for eviction. */
     if (excess > 0) excess = minus(excess, reclaim_for_limit(shard, at));
     uint64_t freed = 0;
     uint32_t rounds = 0;

@@ -247,7 +247,8 @@ NOINLINE void block_writer_turn(struct shard *shard, uint64_t now_ms)
     const bool is_packing = packer_turn(shard, is_enabled, now_ms);
     writer->is_active = writer->is_pressed || writer->id_count > 0;
     writer->next_ms = now_ms + REPEAT_MS;
-    if ((has_work && writer->is_pressed) || packer_forced_progress(shard) != 0)
+    if ((has_work && writer->is_pressed) || packer_forced_progress(shard) != 0 ||
+        writer->packable.pass.state != PACKABLE_NO_PASS)
         writer->next_ms = now_ms + (writer->id_count == 0);
     writer->has_work = has_work || is_packing;
 }

@@ -11,6 +11,7 @@
 #define FAST_SLICE_UNITS 4096 /* No client is active, memory is short, or an operator waits. */
 #define VISIT_UNITS 8
 #define SCAN_KEYS 512u
+#define URGENT_SCANS 16u /* Of SCAN_KEYS each, in one slice. */
 #define QUEUE_SIZE_MAX (32u * KIB)
 #define PRESSED_PERIOD_SHARE 8u /* Of block-after, while the index is more than half full. */
 #define DEFERRED_BITS 65536u
@@ -35,6 +36,12 @@ struct packer {
     uint32_t database;
     bool has_deferred;
     uint8_t deferred[DEFERRED_BITS / 8], retried[DEFERRED_BITS / 8]; /* Bloom filters of ids. */
+
+    /* An urgent pass restarts the current pass, and adds the keys that were written after urgent_done_index. */
+    bool is_urgent;
+    uint64_t urgent_done_index;
+    uint64_t urgent_index;                     /* The applied index when it began. */
+    uint64_t covered_indexes[PACKABLE_SCOPES]; /* That of the last complete one. */
 
     struct keydir *queue; /* Keys, each prefixed with its database. */
     struct buf key;
@@ -108,17 +115,26 @@ static void defer(struct packer *packer, const struct element_id *id)
     packer->has_deferred = true;
 }
 
+static bool has_bit(const uint8_t *filter, uint64_t bit)
+{
+    return (filter[bit / 8] >> bit % 8 & 1) != 0;
+}
+
 static void scan_key(void *context, const struct keydir_entry *entry)
 {
     struct packer *packer = context;
     struct metadata metadata;
     const uint64_t index = revision_index(entry->revision);
-    if (!key_type_is_collection(entry->type) || index > packer->idle_index ||
+    if (!key_type_is_collection(entry->type) ||
+        (index > packer->idle_index && !packer->is_urgent) ||
         !metadata_decode(keydir_info(entry).inline_value, &metadata) ||
         (metadata.flags & METADATA_SUBKEYS) == 0)
         return;
     const uint64_t bit = hash_of(&metadata.id) % DEFERRED_BITS;
-    if (index > packer->done_index || (packer->retried[bit / 8] >> bit % 8 & 1) != 0)
+    const bool is_due = packer->is_urgent
+                            ? index > packer->urgent_done_index || has_bit(packer->deferred, bit)
+                            : index > packer->done_index;
+    if (is_due || has_bit(packer->retried, bit))
         enqueue(packer, packer->database, keydir_entry_key(entry), 0);
 }
 
@@ -155,6 +171,38 @@ static void begin_pass(struct packer *packer)
     packer->database = 0;
 }
 
+static void begin_urgent_pass(const struct shard *shard, struct packer *packer)
+{
+    const enum packable_scope scope = shard->block_writer.packable.pass.scope;
+    if (!packer->is_in_pass) packer->done_index = packer->pass_index;
+    packer->urgent_index = store_applied_index(shard->store);
+    packer->urgent_done_index = packer->covered_indexes[scope];
+    /* The other passes leave blocks that have few changes. */
+    if (scope == PACKABLE_COLD && packer->urgent_done_index < packer->done_index)
+        packer->urgent_done_index = packer->done_index;
+    packer->is_in_pass = packer->is_urgent = true;
+    packer->cursor = packer->database = 0;
+
+    /* The scan finds the queued keys again, and their skipped parts may be worthwhile now. */
+    keydir_destroy(packer->queue);
+    packer->queue = keydir_create(shard->storage_id);
+}
+
+static void end_pass(struct shard *shard, struct packer *packer)
+{
+    const struct packable_pass *pass = &shard->block_writer.packable.pass;
+    /* A request for a wider scope has replaced this pass. */
+    if (packer->is_urgent && pass->state != PACKABLE_RUNNING) return;
+    /* The block writer is making room. */
+    if (packer_is_packing_all(shard) && shard->block_writer.has_moved_backlog) return;
+    if (packer->is_urgent) {
+        for (uint32_t i = 0; i <= pass->scope; i++)
+            packer->covered_indexes[i] = packer->urgent_index;
+        packable_end_pass(shard);
+    }
+    packer->is_in_pass = packer->is_urgent = false;
+}
+
 /* Unpacking pays off once the uses of one period have cost about as much as it does. */
 void packer_note_use(const struct eval *eval, struct slice key, const struct metadata *metadata)
 {
@@ -162,7 +210,7 @@ void packer_note_use(const struct eval *eval, struct slice key, const struct met
     if (packer == NULL) return;
     const uint64_t count = use_counts_add(&packer->uses, hash_of(&metadata->id));
     if ((count & (count - 1)) != 0 || count < eval->shard->config->block_entry_count) return;
-    if ((count >= metadata->count || count >= PACKER_COUNT_MAX) &&
+    if ((count >= metadata->count || count >= PACKABLE_COUNT_MAX) &&
         keydir_data_size(packer->queue) < 8 * QUEUE_SIZE_MAX)
         enqueue(packer, eval->database, key, count);
 }
@@ -241,17 +289,21 @@ static enum packer_outcome visit(struct packer *packer, struct packer_work *work
                                  struct slice key, struct progress *progress)
 {
     struct shard *shard = work->shard;
+    struct packable_pass *urgent = &shard->block_writer.packable.pass;
     struct metadata metadata;
     const enum key_type type = view_subkeys(shard, space_of_keys(database), key, &metadata);
     if (type == KEY_STRING) return PACKER_END;
     work->target = (struct block_writer_target){space_of_elements(database), type, metadata.id};
     work->keys = store_keydir(shard->store, work->target.space);
     if (!ownership_is_active(shard, database, key) ||
-        block_writer_is_locked(shard, database, key, &metadata) ||
         block_writer_batch_of(&shard->block_writer, &metadata.id) != 0)
         return PACKER_FAILED;
+    if (block_writer_is_locked(shard, database, key, &metadata)) {
+        urgent->has_skipped_lock |= packer->is_urgent;
+        return PACKER_FAILED;
+    }
 
-    if (progress->use_count > 0) {
+    if (progress->use_count > 0 && !packer_is_packing_all(shard)) {
         defer(packer, &metadata.id);
         /* A packed string has no size limit, so it needs a use for each chunk however many there are. */
         const bool is_worthwhile = type == KEY_CHUNKED_STRING
@@ -259,13 +311,17 @@ static enum packer_outcome visit(struct packer *packer, struct packer_work *work
                                        : keyed_block_is_type(type);
         return is_worthwhile ? unpack(packer, work) : PACKER_END;
     }
-    if (has_ranked_blocks(type) && metadata.count > PACKER_COUNT_MAX)
-        return metadata.count / 2 > PACKER_COUNT_MAX ? unpack(packer, work) : PACKER_END;
+    if (has_ranked_blocks(type) && metadata.count > PACKABLE_COUNT_MAX)
+        return metadata.count / 2 > PACKABLE_COUNT_MAX ? unpack(packer, work) : PACKER_END;
 
     /* A later pass finds a key that has been written again. */
     const struct item item = view_find(shard, space_of_keys(database), key, false);
-    if (item.flight != 0 || revision_index(item.revision) > packer->idle_index) return PACKER_END;
-    if (use_counts_is_hot(&packer->uses, hash_of(&metadata.id))) return PACKER_FAILED;
+    urgent->has_skipped_write |= packer->is_urgent && item.flight != 0;
+    if (item.flight != 0 ||
+        (revision_index(item.revision) > packer->idle_index && !packer->is_urgent))
+        return PACKER_END;
+    if (use_counts_is_hot(&packer->uses, hash_of(&metadata.id)) && !packer_is_packing_all(shard))
+        return PACKER_FAILED;
 
     /* A purge changes masks without the metadata. A live key has a garbage mark only if it is corrupt. */
     if (has_gc_task(work, ELEMENT_PURGE) || has_gc_task(work, ELEMENT_GARBAGE))
@@ -300,6 +356,8 @@ static void visit_queue(struct shard *shard, struct packer *packer, int64_t budg
         const enum packer_outcome outcome = visit(
             packer, &work, key->data[0], slice_of(key->data + 1, key->size - 1), &progress);
         work.budget -= VISIT_UNITS;
+        if (work.freed_count > 0) packable_note_freed(shard, (uint64_t)work.freed_count);
+        work.freed_count = 0;
         if (shard->batches.open->effect_count > before)
             block_writer_note_change(shard, &work.target.id);
         if (outcome == PACKER_FAILED) defer(packer, &work.target.id);
@@ -320,13 +378,18 @@ bool packer_turn(struct shard *shard, bool is_enabled, uint64_t now_ms)
 {
     struct packer *packer = packer_of(shard);
     if (packer == NULL) return false;
+    struct packable_pass *urgent = &shard->block_writer.packable.pass;
     const bool is_pressed = shard->block_writer.is_pressed;
     if (now_ms - packer->period_ms >=
         shard->config->block_after_ms / (is_pressed ? PRESSED_PERIOD_SHARE : 1))
         begin_period(shard, packer);
+    if (packable_begin_pass(shard)) begin_urgent_pass(shard, packer);
     const bool has_work = packer->is_pass_due || packer->is_in_pass ||
-                          keydir_count(packer->queue) > 0;
+                          keydir_count(packer->queue) > 0 || urgent->state != PACKABLE_NO_PASS;
     if (!has_work || !is_enabled || !cluster_version_has(shard, WIRE_LEVEL_FINALIZE)) {
+        /* What remains of an urgent pass continues as an ordinary one. */
+        urgent->state = PACKABLE_NO_PASS;
+        packer->is_urgent = false;
         packer->forced_progress = 0;
         end_reads(packer);
         return false;
@@ -334,14 +397,16 @@ bool packer_turn(struct shard *shard, bool is_enabled, uint64_t now_ms)
     if (fetch_waits(packer->fetch)) return true;
 
     if (packer->is_pass_due && !packer->is_in_pass) begin_pass(packer);
-    if (packer->is_in_pass && keydir_data_size(packer->queue) < QUEUE_SIZE_MAX) scan(shard, packer);
-    const bool is_fast = is_pressed || packer->forced_progress != 0 ||
+    for (uint32_t left = packer->is_urgent ? URGENT_SCANS : 1;
+         left > 0 && packer->is_in_pass && keydir_data_size(packer->queue) < QUEUE_SIZE_MAX; left--)
+        scan(shard, packer);
+    const bool is_fast = is_pressed || packer->is_urgent || packer->forced_progress != 0 ||
                          packer->executed_count == shard->core->stats.executed_total;
     packer->executed_count = shard->core->stats.executed_total;
     visit_queue(shard, packer, is_fast ? FAST_SLICE_UNITS : SLICE_UNITS);
 
     if (packer->database == SPACE_DATABASES && keydir_count(packer->queue) == 0)
-        packer->is_in_pass = false;
+        end_pass(shard, packer);
     packer->forced_progress += packer->forced_progress != 0;
     if (!packer->is_in_pass && packer->pass_index >= packer->forced_index)
         packer->forced_progress = 0;

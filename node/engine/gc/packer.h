@@ -2,7 +2,8 @@
  * (docs/internals/decisions/0043-packing.md).
  *
  * Time is divided into periods of block-after. A key is idle if a whole period has passed without a write, and few
- * commands use it. A hash, set, sorted set or string that becomes hot again is unpacked.
+ * commands use it. A hash, set, sorted set or string that becomes hot again is unpacked. Near the index limit,
+ * an urgent pass also packs keys that are not idle (node/engine/memory/packable.h).
  *
  *   packer.c          finds the keys, and keeps their progress
  *   packer_plan.c     chooses the blocks and loose subkeys to merge, from the index alone

@@ -6,11 +6,7 @@
 #include "node/engine/view.h"
 #include "storage/format/keyed_block.h"
 
-#define PACKER_COUNT_MIN 8u /* Fewer elements are not worth a block. */
-/* A larger hash, set or sorted set stays loose, because a rank takes a step for each block. */
-#define PACKER_COUNT_MAX 65536u
-#define PACKER_COUNT_SOFT 64u /* So many entries share a block whatever their size. */
-#define PACKER_BLOCKS_MAX 8u  /* Of one plan. */
+#define PACKER_BLOCKS_MAX 8u /* Of one plan. */
 #define PACKER_LOOSE_MAX 1024u
 
 /* The work on one collection in one slice. */
@@ -19,7 +15,8 @@ struct packer_work {
     struct block_writer_target target;
     const struct keydir *keys;
     struct fetch **fetch;
-    int64_t budget; /* In the units of block_writer_build(). */
+    int64_t budget;      /* In the units of block_writer_build(). */
+    int64_t freed_count; /* The subkeys that the visit has deleted, less the new ones. */
 };
 
 struct packer_block {
@@ -47,6 +44,13 @@ enum packer_outcome {
     PACKER_WAITS,  /* For a read. */
     PACKER_FAILED, /* There is no room, or a value is unreadable. */
 };
+
+/* True during an urgent pass for writes that would be rejected. */
+static inline bool packer_is_packing_all(const struct shard *shard)
+{
+    const struct packable_pass *pass = &shard->block_writer.packable.pass;
+    return pass->state == PACKABLE_RUNNING && pass->scope == PACKABLE_ALL;
+}
 
 /* Plans the @part of @section of a collection that has no effects in flight. A part is a keyed block or what follows
  * the last one, or an end of a list or stream. */

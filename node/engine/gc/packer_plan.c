@@ -53,7 +53,7 @@ static uint64_t add_loose(struct packer_work *work, struct span span, struct pac
     struct keydir_cursor cursor;
     uint64_t size = 0;
     uint64_t seen = 0;
-    for (; span.first + seen < span.end && seen < PACKER_COUNT_MAX &&
+    for (; span.first + seen < span.end && seen < PACKABLE_COUNT_MAX &&
            plan->loose_count < PACKER_LOOSE_MAX && size < LOOSE_SIZE_MAX;
          seen++) {
         const struct keydir_entry *entry =
@@ -90,7 +90,7 @@ static bool is_outdated(const struct packer_work *work, const struct packer_bloc
     if (removed_count == 0 && logged_size == 0) return false;
     return removed_count * REMOVED_SHARE > block->mask.count ||
            logged_size * REWRITE_SHARE >= block->entry->value_size ||
-           (logged_size > 0 && shard_rejects_growth(shard)) ||
+           (logged_size > 0 && (shard_rejects_growth(shard) || packer_is_packing_all(shard))) ||
            eviction_is_full(&shard->eviction, (uint8_t)space_database(work->target.space));
 }
 
@@ -100,7 +100,7 @@ static enum packer_outcome weigh(struct packer_work *work, struct span loose,
 {
     const uint64_t logged_size = add_loose(work, loose, plan);
     const bool is_worthwhile = plan->block_count == 0
-                                   ? plan->loose_count >= PACKER_COUNT_MIN ||
+                                   ? plan->loose_count >= PACKABLE_COUNT_MIN ||
                                          fills_block(work, plan->loose_count)
                                    : plan->block_count > 1 ||
                                          is_outdated(work, &plan->blocks[0], logged_size);
@@ -132,8 +132,8 @@ static bool add_keyed_blocks(const struct packer_work *work, struct span blocks,
             return false;
 
         live_count += block->mask.live_count;
-        if (at > blocks.first &&
-            (live_count > PACKER_COUNT_SOFT || live_count > work->shard->config->block_entry_count))
+        if (at > blocks.first && (live_count > PACKABLE_COUNT_SOFT ||
+                                  live_count > work->shard->config->block_entry_count))
             break;
         plan->block_count++;
     }

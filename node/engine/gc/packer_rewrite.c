@@ -8,11 +8,8 @@
 #include "storage/format/compress.h"
 #include "storage/store_disk.h"
 
-#define SIZE_SOFT                                                                                  \
-    (32u * KIB) /* Of a block: about what a cloud volume transfers in the time of one operation. */
 #define STORED_SIZE_MAX (4u * MIB) /* More than any block. */
 #define RAW_SIZE_MAX MIB /* Of the loose values of one rewrite, which may be compressed. */
-#define SPARE_SEGMENTS 4u
 #define ENTRIES_PER_UNIT 8u
 
 struct rewrite {
@@ -53,7 +50,10 @@ static void add(struct rewrite *rewrite, struct effect effect)
     effect.space = rewrite->work->target.space;
     effect.flags |= rewrite->joined;
     block_writer_change(shard, effect);
-    if (shard->batches.open->effect_count > before) rewrite->joined = EFFECT_FLAG_JOINED;
+    if (shard->batches.open->effect_count > before) {
+        rewrite->joined = EFFECT_FLAG_JOINED;
+        rewrite->work->freed_count += effect.kind == EFFECT_DELETE ? 1 : -1;
+    }
     rewrite->work->budget -= 1 + (int64_t)(effect.value.size / KIB);
 }
 
@@ -83,13 +83,10 @@ static struct effect marker_of(const struct packer_work *work)
                                &work->target.id);
 }
 
-/* The old copies take space until they are compacted, which must not fill the disk of any member. */
 static bool fits_disk(const struct shard *shard, uint64_t size)
 {
-    const uint64_t free_size = shard->memory.conversions.disk_free_size;
-    if (free_size != 0 && free_size < size + SPARE_SEGMENTS * shard->config->segment_size)
-        return false;
-    return store_fits(shard->store, batches_open_size(&shard->batches) + size);
+    return packable_fits_disks(shard, size) &&
+           store_fits(shard->store, batches_open_size(&shard->batches) + size);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -211,21 +208,13 @@ static void put_list_block(struct rewrite *rewrite, const struct element *entrie
         buf_slice(&rewrite->scratch));
 }
 
-static uint32_t divide_up(uint64_t a, uint64_t b)
-{
-    return (uint32_t)((a + b - 1) / b);
-}
-
 /* Divides the entries evenly, so that each block has room to grow before it is split again. */
 static void put_blocks(struct rewrite *rewrite)
 {
     const struct packer_plan *plan = rewrite->plan;
     struct shard *shard = rewrite->work->shard;
-    const uint32_t fewest = divide_up(rewrite->count, shard->config->block_entry_count);
-    const uint32_t most = divide_up(rewrite->count, PACKER_COUNT_SOFT);
-    uint32_t block_count = divide_up(rewrite->size, SIZE_SOFT);
-    if (block_count > most) block_count = most;
-    if (block_count < fewest) block_count = fewest;
+    const uint32_t block_count = (uint32_t)packable_block_count(rewrite->count, rewrite->size,
+                                                                shard->config->block_entry_count);
 
     const uint32_t serial = plan->serial - (plan->is_front ? block_count : 0);
     const uint64_t base = plan->base - (plan->is_front ? rewrite->count : 0);
@@ -260,7 +249,9 @@ static void put_marker(struct rewrite *rewrite)
     }
     put_u64(value, newest);
     if (work->target.type == KEY_HASH) marker.value = slice_of(value, sizeof value);
+    const int64_t freed_count = work->freed_count;
     add(rewrite, marker);
+    if (old.exists) rewrite->work->freed_count = freed_count;
 }
 
 static enum packer_outcome pack(struct rewrite *rewrite)

@@ -67,14 +67,17 @@ static uint64_t index_growth(const struct write_set *write_set)
     return write_set->growth.index_size > 0 ? (uint64_t)write_set->growth.index_size : 0;
 }
 
-/* Pauses while the deletion of expired data is making room for the write set. */
+/* Pauses while packing or the deletion of expired data is making room for the write set. */
 static void await_room(const struct write_set *write_set)
 {
     struct eval *job = write_set->job;
     /* A prewrite adds a lock for each key. */
     const uint64_t size = index_growth(write_set) * (exceeds(write_set, INTENT_SIZE_MAX) ? 2 : 1);
     if (write_set->effect_count == 0 || write_set->growth.data_size <= 0) return;
-    while (reclaim_frees_room(job->shard, job->database, size)) job_pause(job->job, WAIT_APPLY);
+
+    const uint64_t deadline_ms = job->core->now_ms + RECLAIM_LARGE_WAIT_MS;
+    while (job->core->now_ms < deadline_ms && reclaim_frees_room(job->shard, job->database, size))
+        job_pause(job->job, WAIT_APPLY);
 }
 
 /* Checks the growth again, and keeps other writers, also in other shards, from taking that memory during the prewrite,

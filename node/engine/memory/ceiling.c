@@ -264,6 +264,22 @@ uint64_t ceiling_other_reclaimable(const struct shard *shard)
     return sum;
 }
 
+void ceiling_note_packable(const struct shard *shard, enum packable_scope scope, uint64_t size)
+{
+    struct ceiling *ceiling = ceiling_of(shard->core);
+    if (ceiling != NULL) ceiling->replicas[shard->id].packable_sizes[scope] = size;
+}
+
+uint64_t ceiling_other_packable(const struct shard *shard, enum packable_scope scope)
+{
+    const struct ceiling *ceiling = ceiling_of(shard->core);
+    uint64_t sum = 0;
+    for (uint32_t id = 0; ceiling != NULL && shard->is_sharded && id < SHARDS_MAX; id++) {
+        if (id != shard->id) sum += ceiling->replicas[id].packable_sizes[scope];
+    }
+    return sum;
+}
+
 bool ceiling_holds_back(const struct shard *shard)
 {
     const struct ceiling *ceiling = ceiling_of(shard->core);
@@ -364,6 +380,7 @@ void ceiling_release(struct ceiling *ceiling, uint32_t id)
     ceiling->sizes[id] = 0;
     ceiling->replicas[id].uncounted_size = 0;
     ceiling->replicas[id].reclaimable_size = 0;
+    for (uint32_t i = 0; i < PACKABLE_SCOPES; i++) ceiling->replicas[id].packable_sizes[i] = 0;
     ceiling->replicas[id].lag_ms = 0;
     ceiling->replicas[id].pause = CEILING_APPLYING;
 }

@@ -14,6 +14,7 @@
 #define KV_ENGINE_MEMORY_CEILING_H
 
 #include "node/config/config.h"
+#include "node/engine/memory/packable.h"
 #include "node/metadata/map/shard_map.h"
 #include "storage/store_memory.h"
 
@@ -36,6 +37,7 @@ struct ceiling_replica {
     _Atomic uint64_t lag_ms; /* While it catches up: higher if its state is older. Otherwise 0. */
     _Atomic uint64_t uncounted_size;   /* See ceiling_note_uncounted(). */
     _Atomic uint64_t reclaimable_size; /* See ceiling_note_reclaimable(). */
+    _Atomic uint64_t packable_sizes[PACKABLE_SCOPES];
     _Atomic bool is_voter;
     _Atomic uint8_t pause; /* enum ceiling_pause */
     /* Written by whoever stops it. */
@@ -82,6 +84,9 @@ uint64_t ceiling_note_uncounted(const struct shard *shard, uint64_t size);
 void ceiling_note_reclaimable(const struct shard *shard, uint64_t size);
 /* The sum of what the node's other replicas have reported. */
 uint64_t ceiling_other_reclaimable(const struct shard *shard);
+/* The same for packable_size(). */
+void ceiling_note_packable(const struct shard *shard, enum packable_scope scope, uint64_t size);
+uint64_t ceiling_other_packable(const struct shard *shard, enum packable_scope scope);
 /* True if the replica is paused or about to be stopped, so that nobody should count on it. */
 bool ceiling_holds_back(const struct shard *shard);
 /* True if the replica has failed in a way that must not end the process. */

@@ -5,6 +5,7 @@
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/memory/budget_size.h"
 #include "node/engine/memory/ceiling.h"
+#include "node/engine/memory/packable.h"
 #include "node/engine/slots/ownership_budget.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
@@ -13,10 +14,11 @@
 #define COLLECTION_STEPS 16u
 #define UNLIMITED_SIZE (UINT64_C(1) << 48)
 #define WORTHWHILE_SIZE (64u * KIB) /* Writes wait for this much even if it seems too little. */
-#define STUCK_MS 3000u              /* Nobody waits longer for a deletion without progress. */
 /* Other members report the memory that a shard has freed a little later than this node sees it. */
 #define REPORT_DELAY_MS 200u
-#define NEAR_DIVISOR 4u /* Shards report within this part of a shared limit. */
+#define NEAR_DIVISOR 4u      /* Shards report within this part of a shared limit. */
+#define CRITICAL_DIVISOR 64u /* Within this part, another shard's writes may be waiting. */
+#define DEFRAG_WAIT_MS 1500u /* A replica defragments within this time after it has shrunk. */
 
 /* The sum of one kind of data in one database. */
 struct scan {
@@ -168,7 +170,7 @@ static struct reclaim *measure(struct shard *shard)
 
     if (front != reclaim->front) reclaim->front_ms = shard->core->now_ms;
     reclaim->front = front;
-    if (shard->core->now_ms >= reclaim->front_ms + STUCK_MS || !shard_may_delete(shard)) {
+    if (shard->core->now_ms >= reclaim->front_ms + RECLAIM_STUCK_MS || !shard_may_delete(shard)) {
         memset(reclaim->expired, 0, sizeof reclaim->expired);
         reclaim->garbage_size = 0;
     }
@@ -204,13 +206,30 @@ static uint64_t other_shards_size(const struct shard *shard, uint32_t at)
     return 0;
 }
 
-uint64_t reclaim_for_limit(struct shard *shard, uint32_t at)
+static uint64_t expired_size(struct shard *shard, uint32_t at)
 {
     const struct reclaim *reclaim = measure(shard);
     const struct eviction_cost cost = at < SPACE_DATABASES ? reclaim->expired[at]
                                                            : all_expired(reclaim);
     if (cost.memory > 0) hasten(shard);
     return (at == EVICTION_INDEX ? cost.memory : cost.size) + other_shards_size(shard, at);
+}
+
+/* Returns what packing may free in this shard, and starts it. */
+static uint64_t start_packing(struct shard *shard, enum packable_scope scope)
+{
+    const uint64_t size = packable_size(shard, scope);
+    if (size > 0) packable_request(shard, scope);
+    return size;
+}
+
+/* Hot collections stay loose in a cache. It is always full, and would keep rewriting their blocks. */
+uint64_t reclaim_for_limit(struct shard *shard, uint32_t at)
+{
+    const uint64_t size = expired_size(shard, at);
+    if (at != EVICTION_INDEX) return size;
+    return size + start_packing(shard, PACKABLE_COLD) +
+           ceiling_other_packable(shard, PACKABLE_COLD);
 }
 
 /* Returns what must be freed before the index admits @size more bytes. */
@@ -225,11 +244,48 @@ static uint64_t index_excess(const struct shard *shard, uint64_t size)
     return limit != 0 && load >= limit + excess ? load - limit + 1 : excess;
 }
 
+/* Whether the other shards pack all that they can. */
+static bool is_critical(const struct shard *shard)
+{
+    const uint64_t limit = memory_index_limit(shard);
+    return memory_index_size(shard) > limit - limit / CRITICAL_DIVISOR ||
+           index_excess(shard, 0) > 0;
+}
+
+/* Returns what the other shards are about to free by packing. A follower cannot tell whether its leader does that, so
+ * an amount that has not shrunk the index stops counting. */
+static uint64_t other_packable_size(const struct shard *shard, struct reclaim *reclaim)
+{
+    if (!is_critical(shard)) return ceiling_other_packable(shard, PACKABLE_COLD);
+    const uint64_t size = ceiling_other_packable(shard, PACKABLE_ALL);
+    const uint64_t now_ms = shard->core->now_ms;
+    /* Samples vary, which must not start the wait again. */
+    if (size <= reclaim->futile_size + reclaim->futile_size / 8) return 0;
+
+    if (memory_index_size(shard) < reclaim->lowest_size ||
+        now_ms >= reclaim->waited_ms + RECLAIM_STUCK_MS) {
+        reclaim->lowest_size = memory_index_size(shard);
+        reclaim->lowest_ms = now_ms;
+    }
+    if (now_ms < reclaim->lowest_ms + RECLAIM_STUCK_MS) return size;
+    reclaim->futile_size = size;
+    reclaim->lowest_size = UINT64_MAX;
+    return 0;
+}
+
+/* Overwrites of packed elements need the reserve, so writes also wait for a pass that only frees some of that. */
+static bool packing_frees(struct shard *shard, struct reclaim *reclaim, uint64_t excess)
+{
+    const uint64_t size = start_packing(shard, PACKABLE_ALL) + other_packable_size(shard, reclaim);
+    return size > 0 && 2 * size + shard->memory.reserve_size >= excess;
+}
+
 /* Scattered deletions free memory only with the next defragmentation. */
 static bool awaits_defrag(struct shard *shard, const struct reclaim *reclaim, uint64_t excess)
 {
     struct memory *memory = &shard->memory;
-    if (reclaim->waited_index == 0 || shard->core->now_ms >= reclaim->waited_ms + STUCK_MS ||
+    if (reclaim->waited_index == 0 ||
+        shard->core->now_ms >= reclaim->waited_ms + RECLAIM_STUCK_MS ||
         memory_own_size(shard) - store_memory(shard->store)->used_size < excess)
         return false;
     if (memory->defrag_index >= reclaim->waited_index) return memory->is_defragmenting;
@@ -237,27 +293,36 @@ static bool awaits_defrag(struct shard *shard, const struct reclaim *reclaim, ui
     return true;
 }
 
-NOINLINE bool reclaim_frees_index(struct shard *shard, uint64_t size)
+static bool frees_excess(struct shard *shard, uint64_t excess)
 {
-    const uint64_t excess = index_excess(shard, size);
-    if (excess == 0) return false;
     struct reclaim *reclaim = measure(shard);
     /* The estimates omit the nodes of trees, search indexes, and the regions that the data keeps allocated. */
-    const uint64_t estimate = reclaim_for_limit(shard, EVICTION_INDEX) + reclaim->garbage_size;
-    if (2 * estimate < excess && estimate < WORTHWHILE_SIZE)
+    const uint64_t estimate = expired_size(shard, EVICTION_INDEX) + reclaim->garbage_size;
+    if (2 * estimate >= excess || estimate >= WORTHWHILE_SIZE) {
+        hasten(shard);
+    } else if (!packing_frees(shard, reclaim, excess)) {
         return awaits_defrag(shard, reclaim, excess);
+    }
 
-    hasten(shard);
     reclaim->waited_index = reclaim->index;
     reclaim->waited_ms = shard->core->now_ms;
     return true;
+}
+
+NOINLINE bool reclaim_frees_index(struct shard *shard, uint64_t size)
+{
+    const uint64_t excess = index_excess(shard, size);
+    if (excess > 0 && frees_excess(shard, excess)) return true;
+    shard->block_writer.packable.pass.has_admitted = true;
+    if (excess == 0) shard->expiry.reclaim.lowest_size = UINT64_MAX;
+    return false;
 }
 
 static bool frees_budget(struct shard *shard, uint32_t at)
 {
     const struct eviction_limit *limit = &shard->eviction.limits[at];
     return limit->max != 0 && limit->used > limit->max &&
-           reclaim_for_limit(shard, at) >= limit->used - limit->max;
+           expired_size(shard, at) >= limit->used - limit->max;
 }
 
 bool reclaim_frees_room(struct shard *shard, uint8_t database, uint64_t size)
@@ -277,7 +342,9 @@ NOINLINE bool reclaim_defers(struct eval *eval)
     if (eval->is_local || (head->blocked != NULL && head->blocked->has_waited)) return false;
 
     /* A job comes here before each of its slices. */
-    const uint64_t size = head->task.is_long ? eval->shard->memory.reserve_size / 4 : 0;
+    const bool needs_margin = head->task.is_long &&
+                              eval->session->wait.queued_ms < RECLAIM_LARGE_WAIT_MS;
+    const uint64_t size = needs_margin ? eval->shard->memory.reserve_size / 4 : 0;
     if (!reclaim_frees_room(eval->shard, eval->database, size)) return false;
     eval_defer(eval, WAIT_EVICTION);
     return true;
@@ -301,15 +368,40 @@ static void report_budgets(struct shard *shard)
     }
 }
 
+/* Packs what is not hot before writes must wait for it, and all else once those of another shard may be waiting. */
+static void tick_packing(struct shard *shard, struct reclaim *reclaim, bool is_near)
+{
+    const uint64_t now_ms = shard->core->now_ms;
+    packable_tick(shard, is_near);
+    const uint64_t cold_size = is_near ? start_packing(shard, PACKABLE_COLD) : 0;
+    if (!shard->is_sharded) return;
+
+    uint64_t size = cold_size;
+    if (is_near && !eviction_frees_index(&shard->eviction))
+        size = is_critical(shard) ? start_packing(shard, PACKABLE_ALL)
+                                  : packable_size(shard, PACKABLE_ALL);
+    if (size > 0) reclaim->packable_ms = now_ms;
+    if (now_ms < reclaim->packable_ms + DEFRAG_WAIT_MS)
+        size += memory_own_size(shard) - store_memory(shard->store)->used_size;
+    if (size > 0 || now_ms >= reclaim->packable_ms + REPORT_DELAY_MS) {
+        ceiling_note_packable(shard, PACKABLE_COLD, cold_size);
+        ceiling_note_packable(shard, PACKABLE_ALL, size);
+    }
+    if (ceiling_other_packable(shard, PACKABLE_ALL) < reclaim->futile_size / 2)
+        reclaim->futile_size = 0;
+}
+
 void reclaim_tick(struct shard *shard)
 {
     struct reclaim *reclaim = &shard->expiry.reclaim;
     const uint64_t limit = memory_index_limit(shard);
+    const bool is_near = memory_index_size(shard) > limit - limit / NEAR_DIVISOR &&
+                         replica_leader(shard->replica) != 0;
     uint64_t size = 0;
+    tick_packing(shard, reclaim, is_near);
     if (!shard->is_sharded) return;
     if (shard->ownership != NULL) report_budgets(shard);
-    if (memory_index_size(shard) > limit - limit / NEAR_DIVISOR &&
-        replica_leader(shard->replica) != 0) {
+    if (is_near) {
         size = all_expired(measure(shard)).memory;
         size += reclaim->garbage_size;
     }

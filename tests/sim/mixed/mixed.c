@@ -354,8 +354,9 @@ void mixed_print_counts(const struct sim_counts *counts)
            counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->mixed_sweeps,
            counts->faults, counts->autopilot_actions);
     printf("%" PRIu64 " forbidden keys denied, %" PRIu64 " searches filtered, %" PRIu64
-           " internal commands rejected\n",
-           counts->mixed_forbidden, counts->mixed_filtered, counts->mixed_internal);
+           " internal commands rejected; writes waited for packing in %" PRIu64 " samples\n",
+           counts->mixed_forbidden, counts->mixed_filtered, counts->mixed_internal,
+           counts->mixed_packing_waits);
     printf("cache hits verified: %" PRIu64 " values, %" PRIu64 " fetched values, %" PRIu64
            " runs of chunks, %" PRIu64 " cardinalities, %" PRIu64 " blocks\n",
            counts->value_hits, counts->fetch_hits, counts->run_hits, counts->count_hits,

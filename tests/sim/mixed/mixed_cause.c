@@ -247,6 +247,19 @@ static void sample_limits(const struct mixed *mixed, uint64_t now_ms)
     }
 }
 
+static void sample_packing(struct sim *sim)
+{
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (node->core == NULL) continue;
+        const struct shard *shard = node->core->shard;
+        sim->counts.mixed_packing_waits += shard->block_writer.packable.pass.state !=
+                                               PACKABLE_NO_PASS &&
+                                           shard->block_writer.packable.pass.scope ==
+                                               PACKABLE_ALL &&
+                                           shard->expiry.reclaim.waited_ms == node->core->now_ms;
+    }
+}
+
 static void sample_reads(const struct sim *sim, struct mixed_monitor *monitor, uint64_t now_ms)
 {
     struct reading reading = {.end_ms = now_ms,
@@ -304,6 +317,7 @@ static void sample(const struct mixed *mixed)
     sample_leaders(sim, monitor, now_ms);
     sample_owners(mixed, now_ms);
     sample_limits(mixed, now_ms);
+    sample_packing(mixed->sim);
 }
 
 static void on_event(enum sim_event_kind kind)
