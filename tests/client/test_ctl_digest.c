@@ -109,3 +109,33 @@ TEST(ctl_digest, the_holes_of_a_string_matter_but_cost_nothing)
     EXPECT_EQ(match(source, string_of(300 * MIB + 1, KIB, KIB)), CTL_MATCH_DIFFERENT);
     assert_true(ctl_digest_cost(&source, 1).size < 100);
 }
+
+static uint64_t memory_of(enum key_type type, uint32_t count, struct element element,
+                          uint64_t block_entry_count)
+{
+    const struct ctl_cost_model model = {.name_size = 128, .block_entry_count = block_entry_count};
+    struct ctl_digest digest = {.model = &model};
+    for (uint32_t i = 0; i < count; i++) ctl_digest_add(&digest, type, &element, 0);
+    return ctl_digest_cost(&digest, 1).memory;
+}
+
+static bool is_packed(enum key_type type, uint32_t count, struct element element)
+{
+    const uint64_t loose = memory_of(type, count, element, 0);
+    const uint64_t packed = memory_of(type, count, element, 256);
+    assert_true(packed == loose || packed < loose / 8);
+    return packed < loose;
+}
+
+TEST(ctl_digest, only_what_a_block_can_hold_costs_less_memory)
+{
+    static const uint8_t large[3000];
+    const struct slice name = slice_text("a name");
+    EXPECT_TRUE(is_packed(KEY_SET, 1000, (struct element){.name = name}));
+    EXPECT_TRUE(is_packed(KEY_ZSET, 1000, (struct element){.name = name}));
+    EXPECT_TRUE(is_packed(KEY_LIST, 200, (struct element){.value = name}));
+    EXPECT_FALSE(is_packed(KEY_SET, 70000, (struct element){.name = name}));
+    EXPECT_FALSE(is_packed(KEY_HASH, 1000, (struct element){.name = name, .expiry_ms = 1}));
+    EXPECT_FALSE(is_packed(KEY_HASH, 1000,
+                           (struct element){.name = name, .value = slice_of(large, sizeof large)}));
+}

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Packing makes room before a write is rejected or a key is evicted, although no key is idle."""
 
+import json
 import random
+import shutil
 import time
 import unittest
 
@@ -89,6 +91,56 @@ class Writes(Case):
         for _ in range(20):
             self.assertRaisesRegex(ReplyError, "OOM", self.client.call, "SET", "new", 1)
         self.assertLess(time.monotonic() - begun, 10)
+
+
+class BulkLoad(Case):
+    def load(self, keys=60, count=1000, **options):
+        self.start(**options)
+        self.keys = keys
+        for write in sets(range(keys), count):
+            self.client.call(*write)
+
+    def backup_and_flush(self):
+        directory = harness.work_directory()
+        self.addCleanup(shutil.rmtree, directory)
+        self.kvctl("backup", "save", f"{directory}/backup")
+        self.client.call("FLUSHALL")
+        return f"{directory}/backup"
+
+    def expect_restored(self, count=1000):
+        self.assertEqual(run(self.client, (("SCARD", key) for key in range(self.keys))), [count] * self.keys)
+
+    def test_one_undo_restores_data_that_fits_only_while_packed(self):
+        self.load(max_index_memory="2mb")
+        self.client.call("FLUSHALL")
+        self.kvctl("undo", "flush", "--yes")
+        self.expect_restored()
+
+    def test_an_import_accepts_data_that_fits_only_while_packed(self):
+        self.load(max_index_memory="2mb")
+        self.kvctl("import", self.backup_and_flush())
+        self.expect_restored()
+
+    def test_an_import_of_large_sets_into_shards_at_the_memory_limit(self):
+        self.load(20, 40_000, kind=ShardedCluster, shards=3, split=[0])
+        self.kvctl("import", self.backup_and_flush())
+        self.expect_restored(40_000)
+
+    def test_an_import_refuses_data_that_would_stay_loose(self):
+        self.load(max_index_memory="2mb")
+        backup = self.backup_and_flush()
+        self.client.call("CONFIG", "SET", "block-entries", 0)
+        self.assertIn("writes would fail with OOM", self.kvctl("import", backup, code=1).stderr)
+        self.assertEqual(self.client.call("DBSIZE"), 0)
+
+    def test_an_import_refuses_data_that_does_not_fit_while_packed(self):
+        self.load(600, 200, max_index_memory="2mb")
+        backup = self.backup_and_flush()
+        self.client.call("CONFIG", "SET", "max-index-memory", "100kb")
+        wait_until("the node reports the limit",
+                   lambda: json.loads(self.client.call("KV.SHARD", "LIST"))["nodes"][0]["memory_free"] < 100 << 10, PATIENCE)
+        self.assertIn("writes would fail with OOM", self.kvctl("import", backup, code=1).stderr)
+        self.assertEqual(self.client.call("DBSIZE"), 0)
 
 
 if __name__ == "__main__":

@@ -60,50 +60,6 @@ class LargeHint(Case):
             self.assertEqual(read(), "OK")
 
 
-def pack(case, cluster, client):
-    case.ctl(cluster, "compact")
-    case.assertLess(int(info(client, "everything")["elements"]), 1000)
-
-
-class BulkLoad(Case):
-    def packed_sets(self):
-        cluster, client = self.single(max_index_memory="2mb")
-        for first in range(0, 60, 20):
-            run(client, (("SADD", key, *range(1000)) for key in range(first, first + 20)))
-            pack(self, cluster, client)
-        return cluster, client
-
-    def test_one_undo_restores_data_that_fits_only_while_packed(self):
-        cluster, client = self.packed_sets()
-        client.call("FLUSHALL")
-        done = cluster.kvctl("undo", "flush", "--yes", "--force", timeout=PATIENCE)
-        with expected_failure("OOM command not allowed"):
-            self.assertEqual((done.returncode, client.call("DBSIZE")), (0, 60), done.stderr)
-
-    def test_an_import_accepts_data_that_fits_only_while_packed(self):
-        cluster, client = self.packed_sets()
-        backup = str(self.directory() / "backup")
-        self.ctl(cluster, "backup", "save", backup)
-        client.call("FLUSHALL")
-        done = cluster.kvctl("import", backup, timeout=PATIENCE)
-        with expected_failure("writes would fail with OOM"):
-            self.assertEqual((done.returncode, client.call("DBSIZE")), (0, 60), done.stderr)
-
-
-class PackedRangeRemoval(Case):
-    def test_a_large_removal_logs_little_before_its_reply(self):
-        cluster, client = self.single()
-        run(client, (("ZADD", "scores", *(n // 2 for n in range(first, first + 1000))) for first in range(0, 42_000, 1000)))
-        pack(self, cluster, client)
-
-        before = int(info(client, "persistence")["bytes_written"])
-        self.assertEqual(client.call("ZREMRANGEBYRANK", "scores", 0, 19_999), 20_000)
-        logged = int(info(client, "persistence")["bytes_written"]) - before
-        # A range tombstone takes 4 KiB. The rest allows for the start of the background purge.
-        with expected_failure("not less than 1000000"):
-            self.assertLess(logged, 1_000_000)
-
-
 class UsedMemory(Case):
     def test_an_empty_database_is_not_reported_as_full(self):
         _, client = self.single()

@@ -2,14 +2,18 @@
 
 #include "client/kvctl/copy/stream_state.h"
 #include "client/kvctl/copy/target.h"
+#include "node/engine/memory/packable.h"
 #include "storage/base/hash.h"
 #include "storage/format/compress.h"
+#include "storage/format/keyed_block.h"
 #include "storage/format/string_chunk.h"
 
 #define ELEMENT_OVERHEAD_SIZE 2u /* of an embedded element */
 #define ENTRY_MEMORY 42u         /* of a key or subkey in the index, without its name */
 #define EXPIRY_MEMORY 18u
 #define LONG_NAME_MEMORY 32u
+#define BLOCK_MEMORY 170u /* with its mask */
+#define MARKER_MEMORY 60u
 #define LOOSE_COUNT 256u      /* Further entries of a list or stream move into blocks. */
 #define HOLE_RATIO 255u       /* LZ4 shrinks a run of zeros by this factor. */
 #define CARDINALITY_OFFSET 8u /* in a HyperLogLog */
@@ -31,6 +35,27 @@ static uint64_t inline_size(uint64_t size)
     return size <= VALUE_INLINE_MAX ? size : 0;
 }
 
+static void add_packable(struct ctl_digest *digest, uint64_t count, uint64_t size, uint64_t memory)
+{
+    digest->packable.count += count;
+    digest->packable.size += size;
+    digest->packable.memory += memory;
+}
+
+/* The index memory that packing frees. */
+static uint64_t packing_gain(const struct ctl_digest *digest)
+{
+    const struct ctl_packable *packable = &digest->packable;
+    const uint64_t sections = digest->type == KEY_ZSET ? 2 : 1;
+    if (digest->model->block_entry_count == 0 || packable->count < sections * PACKABLE_COUNT_MIN ||
+        (keyed_block_is_type(digest->type) && digest->count > PACKABLE_COUNT_MAX))
+        return 0;
+    const uint64_t blocks = packable_block_count(
+        packable->count / sections, packable->size / sections, digest->model->block_entry_count);
+    const uint64_t memory = MARKER_MEMORY + sections * blocks * BLOCK_MEMORY;
+    return packable->memory > memory ? packable->memory - memory : 0;
+}
+
 /* See storage/format/element.h for the subkeys. */
 static void count_element(struct ctl_digest *digest, enum key_type type,
                           const struct element *element)
@@ -46,6 +71,8 @@ static void count_element(struct ctl_digest *digest, enum key_type type,
         const uint64_t subkey = ELEMENT_PREFIX_SIZE + (type == KEY_LIST ? 8 : STREAM_ID_SIZE);
         cost.size += subkey;
         cost.memory = digest->count <= LOOSE_COUNT ? cost.memory + ENTRY_MEMORY + subkey : 1;
+        if (digest->count <= LOOSE_COUNT && element->value.size <= BLOCK_VALUE_SIZE_MAX)
+            add_packable(digest, 1, element->value.size, cost.memory);
     } else if (key_type_is_collection(type)) {
         const uint64_t copies = 1u + (type == KEY_ZSET || element->expiry_ms != 0);
         const uint64_t subkey = ELEMENT_PREFIX_SIZE + (type == KEY_ZSET ? 10 : 4);
@@ -54,6 +81,11 @@ static void count_element(struct ctl_digest *digest, enum key_type type,
         cost.size += copies * (subkey + name) +
                      (is_long ? stored_size(digest->model, element->name) : 0);
         cost.memory += copies * (ENTRY_MEMORY + subkey + name);
+        const uint64_t stored = cost.size - copies * (subkey + name);
+        if (element->expiry_ms == 0 && subkey + name <= KEYED_BLOCK_KEY_SIZE_MAX &&
+            stored <= KEYED_BLOCK_FIELD_SIZE_MAX)
+            add_packable(digest, copies, copies * element->name.size + element->value.size,
+                         cost.memory);
     }
     digest->cost.size += cost.size;
     digest->cost.memory += cost.memory;
@@ -69,6 +101,7 @@ struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_si
                                  digest->count <= METADATA_EMBEDDED_COUNT_MAX &&
                                  digest->size <= METADATA_EMBEDDED_SIZE_MAX;
         const uint64_t metadata = is_embedded ? 4 + digest->size : METADATA_SUBKEYS_SIZE;
+        cost.memory -= packing_gain(digest);
         if (is_embedded) cost = (struct ctl_cost){0};
         cost.size += metadata;
         cost.memory += inline_size(metadata);
@@ -150,7 +183,9 @@ void ctl_digest_add_extent(struct ctl_digest *digest, struct rdb_extent extent)
         const struct rdb_extent data = rdb_sparse_trim((struct rdb_extent){.bytes = block});
         const uint64_t size = data.offset + data.bytes.size;
         digest->chunk_cost.size += STRING_CHUNK_KEY_SIZE + size;
-        digest->chunk_cost.memory += ENTRY_MEMORY + STRING_CHUNK_KEY_SIZE + inline_size(size);
+        const uint64_t memory = ENTRY_MEMORY + STRING_CHUNK_KEY_SIZE + inline_size(size);
+        digest->chunk_cost.memory += memory;
+        add_packable(digest, 1, size, memory);
     }
     digest->size += extent.bytes.size;
     if (digest->model != NULL) digest->cost.size += stored_size(digest->model, extent.bytes);

@@ -14,9 +14,10 @@
 
 /* The options from which the cost of a key in a cluster is estimated (docs/operating/memory.md). */
 struct ctl_cost_model {
-    uint64_t compress_size;  /* compress-above */
-    uint64_t name_size;      /* name-on-disk-above */
-    uint64_t value_size_max; /* max-value */
+    uint64_t compress_size;     /* compress-above */
+    uint64_t name_size;         /* name-on-disk-above */
+    uint64_t value_size_max;    /* max-value */
+    uint64_t block_entry_count; /* block-entries; 0: the cluster does not pack. */
 };
 
 /* Bytes as budgets count them, and bytes of index memory. */
@@ -47,6 +48,10 @@ struct ctl_digest {
     const struct ctl_cost_model *model; /* NULL: the cost is not estimated. */
     struct ctl_cost cost;               /* of the elements as subkeys, or of a string's value */
     struct ctl_cost chunk_cost;         /* of a string if it is stored in chunks */
+    /* The subkeys that blocks can hold. Their memory is a part of that cost. */
+    struct ctl_packable {
+        uint64_t count, size, memory;
+    } packable;
 };
 
 /* Whether @expiry_ms is before the horizon. */
@@ -76,7 +81,8 @@ enum ctl_match ctl_digest_compare(const struct ctl_digest *source, const struct 
 
 /* The first time at which the key or a field expires; UINT64_MAX: never. */
 uint64_t ctl_digest_due_ms(const struct ctl_digest *digest);
-/* Estimates the cost of the whole key. The digest has a model. */
+/* Estimates the cost of the whole key. The digest has a model. A cluster packs a key when it needs the
+ * memory, so that is the memory of the packed key. */
 struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_size);
 
 #endif

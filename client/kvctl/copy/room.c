@@ -6,9 +6,11 @@
 
 #include "client/kvctl/copy/ctl_live.h"
 #include "client/kvctl/ctl_shard.h"
+#include "client/kvctl/ctl_upgrade.h"
 #include "client/kvctl/ctl_util.h"
 #include "node/engine/memory/budget.h"
 #include "node/metadata/map/cut.h"
+#include "raft/wire.h"
 #include "storage/base/mem.h"
 
 #define ERROR_DIVISOR                                                                              \
@@ -44,6 +46,11 @@ void room_init(struct room *room, struct target *target)
     if (!target->is_cluster) return;
     room->model.compress_size = ctl_import_option(target->import, "compress-above", KIB);
     room->model.name_size = ctl_import_option(target->import, "name-on-disk-above", 128);
+
+    struct ctl_version version;
+    if (ctl_version_ask(target->import->ctl->kv, &version) == KV_OK &&
+        version.active >= WIRE_LEVEL_FINALIZE)
+        room->model.block_entry_count = ctl_import_option(target->import, "block-entries", 256);
 }
 
 void room_close(struct room *room)
