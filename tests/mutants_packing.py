@@ -25,4 +25,6 @@ MUTANTS = [
      "packable->baselines[i] = smaller(left_count, 0);", ROOM),
     ("packing: a transaction waits for room without a deadline", "node/engine/jobs/write_set_commit.c",
      "job->core->now_ms + RECLAIM_LARGE_WAIT_MS", "UINT64_MAX", ROOM),
+    ("packing: each shard keeps as much freed memory as a whole node", "node/engine/memory/memory.c",
+     "DEFRAG_SHRUNK_SIZE / (shard->config->other_shard_count + 1)", "DEFRAG_SHRUNK_SIZE", UNIT),
 ]

@@ -191,6 +191,23 @@ TEST(packing, the_index_frees_the_memory_of_the_loose_subkeys)
     end();
 }
 
+TEST(packing, one_of_several_shards_frees_a_smaller_amount)
+{
+    begin();
+    fixture.config.other_shard_count = 2;
+    pass(1000);
+    for (uint32_t first = 0; first < 3000; first += 100)
+        EXPECT_TEXT(
+            ask("eval \"for i = 1, 100 do redis.call('sadd', 's', %u + i) end return 1\" 0", first),
+            ":1 ");
+    pass(200);
+    const uint64_t loose_size = store_memory(shard()->store)->allocated_size;
+    pack(256);
+    pass(1000);
+    EXPECT_LT(store_memory(shard()->store)->allocated_size, loose_size - 128 * KIB);
+    end();
+}
+
 /* Uses z heavily for several periods, with writes in flight. */
 static void heat(bool writes)
 {

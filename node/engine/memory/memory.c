@@ -14,7 +14,7 @@
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
 #define DEFRAG_SIZE_MIN (16u * MIB)
-#define DEFRAG_SHRUNK_SIZE (256u * KIB)
+#define DEFRAG_SHRUNK_SIZE (256u * KIB) /* For all shards of a node together. */
 #define DEFRAG_STEADY_MS 500u
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
@@ -252,13 +252,15 @@ struct fetch_limits memory_fetch_limits(const struct shard *shard)
 
 /* True once when a small index has come to rest well below its peak, as it does after packing. While its size still
  * changes, it may need the memory again. */
-static bool has_shrunk(struct memory *memory, uint64_t size, uint64_t now_ms)
+static bool has_shrunk(struct shard *shard, uint64_t size, uint64_t now_ms)
 {
+    struct memory *memory = &shard->memory;
+    const uint64_t margin = DEFRAG_SHRUNK_SIZE / (shard->config->other_shard_count + 1);
     if (size != memory->steady_size) memory->steady_ms = now_ms;
     memory->steady_size = size;
     if (size > memory->peak_size) memory->peak_size = size;
     if (size > DEFRAG_SIZE_MIN || now_ms - memory->steady_ms < DEFRAG_STEADY_MS ||
-        memory->peak_size < size + size / 4 + DEFRAG_SHRUNK_SIZE)
+        memory->peak_size < size + size / 4 + margin)
         return false;
     memory->peak_size = size;
     return true;
@@ -299,7 +301,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     if (memory->peak_size == 0) memory->peak_size = index->allocated_size;
     const bool is_due = now_ms >= memory->defrag_ms && (is_tight || is_sparse) &&
                         applied != memory->defrag_index;
-    if (!memory->is_defragmenting && (has_shrunk(memory, index->used_size, now_ms) || is_due)) {
+    if (!memory->is_defragmenting && (has_shrunk(shard, index->used_size, now_ms) || is_due)) {
         memory->defrag_index = applied;
         memory->is_defragmenting = true;
         memory->defrag = (struct store_defrag){0};
