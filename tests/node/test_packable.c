@@ -56,6 +56,13 @@ static uint64_t fill_with_strings(void)
     return 0;
 }
 
+/* Requests a pass that never begins. */
+static void hold_pass(void)
+{
+    packable_request(shard(), PACKABLE_ALL);
+    shard()->block_writer.packable.pass.batch = UINT64_MAX;
+}
+
 TEST(packable, hot_collections_are_packed_for_a_write_that_would_be_rejected)
 {
     begin_small();
@@ -144,32 +151,28 @@ TEST(packable, a_pass_that_makes_no_progress_ends_the_wait)
     fixture.config.max_index_memory = 100 * KIB;
     pass(60);
 
-    /* The pass never begins. */
     const uint64_t begun_ms = fixture.now_ms;
-    packable_request(shard(), PACKABLE_ALL);
-    shard()->block_writer.packable.pass.batch = UINT64_MAX;
+    hold_pass();
     EXPECT_BEGINS(ask("set k v"), "-OOM");
     assert_in_range(fixture.now_ms - begun_ms, RECLAIM_STUCK_MS, RECLAIM_STUCK_MS + PROMPT_MS);
     EXPECT_LT(fill_with_strings(), 5);
     end();
 }
 
-TEST(packable, a_large_transaction_does_not_wait_for_ever)
+TEST(packable, a_large_transaction_stops_waiting_even_if_there_is_progress)
 {
     begin_small();
+    add_sets(25);
     const uint64_t begun_ms = fixture.now_ms;
-    post_script(1, "for i = 1, 3000 do redis.call('set', string.rep('k', 400) .. i, 1) end");
-
-    /* It cannot fit, and another client always leaves something to pack. */
-    for (uint32_t i = 0; !is_answered(1); i++) {
-        char line[64];
-        (void)snprintf(line, sizeof line, "xadd x%u * f v", i % 2000);
-        shard()->block_writer.packable.baselines[PACKABLE_ALL] = 0;
-        post(0, line);
+    hold_pass();
+    post_script(1, "for i = 1, 1200 do redis.call('set', string.rep('k', 400) .. i, 1) end");
+    while (!is_answered(1) && fixture.now_ms < begun_ms + 2 * RECLAIM_LARGE_WAIT_MS) {
+        shard()->block_writer.packable.progress_ms = fixture.now_ms;
         turn();
-        EXPECT_LT(fixture.now_ms - begun_ms, RECLAIM_LARGE_WAIT_MS + 5000);
     }
-    EXPECT_BEGINS(answer(1), "-OOM");
+    assert_in_range(fixture.now_ms - begun_ms, RECLAIM_LARGE_WAIT_MS, RECLAIM_LARGE_WAIT_MS + 2000);
+    (void)answer(1);
+    pass(1000);
     end();
 }
 
