@@ -252,11 +252,13 @@ static void sample_packing(struct sim *sim)
     for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
         if (node->core == NULL) continue;
         const struct shard *shard = node->core->shard;
-        sim->counts.mixed_packing_waits += shard->block_writer.packable.pass.state !=
-                                               PACKABLE_NO_PASS &&
-                                           shard->block_writer.packable.pass.scope ==
-                                               PACKABLE_ALL &&
-                                           shard->expiry.reclaim.waited_ms == node->core->now_ms;
+        const struct packable *packable = &shard->block_writer.packable;
+        const uint64_t waited_ms = shard->expiry.reclaim.waited_ms;
+        /* A short pass may begin and end between two samples. */
+        const bool is_recent = packable->pass.state != PACKABLE_NO_PASS ||
+                               packable->ended_ms + SAMPLE_MS >= node->core->now_ms;
+        sim->counts.mixed_packing_waits += is_recent && packable->pass.scope == PACKABLE_ALL &&
+                                           waited_ms + SAMPLE_MS >= node->core->now_ms;
     }
 }
 
