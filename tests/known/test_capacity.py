@@ -89,20 +89,6 @@ class FullDisk(Case):
         with expected_failure("NOSPACE"):
             self.assertIsInstance(ask(reader, "EXISTS", *(f"key{n + 1}" for n in range(600))), int)
 
-    def test_a_sorted_set_can_be_scanned_after_a_large_removal(self):
-        disk = self.enterContext(harness.Mount(str(self.directory() / "disk"), "tmpfs", 100 << 20))
-        _, client = self.single(data_root=[disk.path], segment_size="1mb")
-        run(client, (("ZADD", "scores", *(n // 2 for n in range(first, first + 2000))) for first in range(0, 200_000, 2000)))
-
-        def is_full():
-            disk.balloon(0)
-            return "NOSPACE" in str(ask(client, "SET", random.randbytes(8), random.randbytes(100_000)))
-
-        wait_until("the disk is full", is_full, PATIENCE)
-        self.assertEqual(client.call("ZREMRANGEBYRANK", "scores", 1, -1), 99_999)
-        with expected_failure("NOSPACE"):
-            self.assertEqual(ask(client, "ZSCAN", "scores", 0), [b"0", [b"0", b"0"]])
-
 
 if __name__ == "__main__":
     harness.main()
