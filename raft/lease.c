@@ -1,7 +1,7 @@
 #include "raft/lease.h"
 
 #include "raft/replica_inner.h"
-#include "storage/store_lease.h"
+#include "storage/store_ballot.h"
 
 #define BODY_SIZE 24u
 #define USABLE_PERCENT 80u
@@ -61,7 +61,7 @@ static void grant(struct replica *replica, struct peer *peer, struct lease_messa
     if (end_ms > replica->lease.promised_ms) {
         replica->lease.promised_ms = end_ms;
         if (store_lease_ms(replica->store) != message.duration_ms)
-            store_save_lease(replica->store, (uint32_t)message.duration_ms);
+            store_set_lease(replica->store, (uint32_t)message.duration_ms);
     }
     send_message(replica, peer, WIRE_LEASE_GRANT, &message);
 }
@@ -70,7 +70,7 @@ static void erase_expired_promise(struct replica *replica)
 {
     if (read_clock(replica) < replica->lease.promised_ms + LEASE_STORED_GRACE_MS) return;
     replica->lease.promised_ms = 0;
-    store_save_lease(replica->store, 0);
+    store_set_lease(replica->store, 0);
 }
 
 /* ---- leader -------------------------------------------------------------------------------------- */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "storage/base/mem.h"
+#include "storage/store_ballot.h"
 #include "storage/store_disk.h"
 #include "storage/store_memory.h"
 
@@ -233,7 +234,7 @@ bool replica_transferring(const struct replica *replica)
 
 /* ---- the turn ------------------------------------------------------------------------------------ */
 
-/* How long the log's disk has been busy with one group, or owes it the next segment. */
+/* How long the log's disk has been busy with one group or the ballot, or owes it the next segment. */
 static void watch_disk(struct replica *replica)
 {
     const uint64_t persisted = store_persisted_index(replica->store);
@@ -357,6 +358,8 @@ static FLATTEN NOINLINE void admit_reads(struct replica *replica)
 
 static COLD void advance_install(struct replica *replica)
 {
+    /* Files that an earlier attempt has left may complete the snapshot at once, and its term may be the new one. */
+    if (store_is_saving_ballot(replica->store)) return;
     const enum snapshot_state state = snapshot_turn(&replica->snapshot_in, replica->store,
                                                     replica->peers, replica_last_leader(replica),
                                                     replica->now_ms);

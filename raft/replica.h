@@ -4,8 +4,8 @@
  * and the workarounds for the library's known faults. Results are numbers that the owner reads after
  * replica_turn(): role, term, leader, committed, applied. Nothing calls back.
  *
- * Order of work for every event (docs/internals/architecture.md): ballot durable, then log, then messages.
- * Messages go into the queues of struct peers. Times are monotonic milliseconds. Not thread-safe. */
+ * Order of work for every event: ballot, then log, then messages. Messages go into the queues of struct peers, which
+ * the owner must not send while store_is_saving_ballot(). Times are monotonic milliseconds. Not thread-safe. */
 #ifndef KV_RAFT_REPLICA_H
 #define KV_RAFT_REPLICA_H
 
@@ -128,7 +128,7 @@ bool replica_installing(const struct replica *replica); /* receiving a base: ser
 bool replica_is_paused(const struct replica *replica);
 /* A majority of voters said that their disk is full, or ours is. */
 bool replica_nospace(const struct replica *replica);
-/* How long the disk has been at one write of the log, or has owed it the next segment; 0: it is not. From
+/* How long the disk has been at one write of the log or ballot, or has owed the next segment; 0: it is not. From
  * REPLICA_STALL_SILENT_MS on a leader says nothing more, so that another one takes over, and nobody campaigns
  * or votes. After REPLICA_STALL_FATAL_MS the disk counts as gone: replica_turn() returns ERR_IO. */
 uint64_t replica_stalled_ms(const struct replica *replica);

@@ -407,8 +407,8 @@ static COLD enum err receive_install(struct replica *replica, uint64_t from, con
 
 /* ---- everything ---------------------------------------------------------------------------------- */
 
-/* A vote or a new term must be saved before it counts, and that would wait for the disk that hangs, with
- * everything else that this process does. Such a message is lost instead: whoever sent it goes on without us. */
+/* Until a vote or a new term is saved, this node sends nothing to its peers, not even its clients' commands. While the
+ * disk hangs, such a message is therefore dropped, and its sender continues without this node. */
 static bool needs_ballot(const struct replica *replica, const struct message *message)
 {
     if (!replica_is_stalled(replica)) return false;

@@ -3,6 +3,7 @@
 
 #include "raft/replica_inner.h"
 #include "storage/base/mem.h"
+#include "storage/store_ballot.h"
 
 #define MESSAGE_SIZE 256u
 /* Entries before the base are handed over only so that peers that are a little behind need no base:
@@ -214,7 +215,7 @@ static enum err renew_term(struct replica *replica)
     }
     if (guard_decode_configuration(payload, &newest) != OK) return ERR_CORRUPT;
     if (guard_w05_new_term(replica->config.guards, &newest, replica->config.id)) {
-        store_save_ballot(replica->store, store_term(replica->store) + 1, replica->config.id);
+        store_set_ballot(replica->store, store_term(replica->store) + 1, replica->config.id);
     }
     return OK;
 }

@@ -1,7 +1,9 @@
 /* One raft_step() and everything its update asks for, in the order that makes it safe:
- * ballot durable, then log, then messages, then what became committed. */
+ * ballot, then log, then messages, then what became committed. The log and the messages stay in
+ * memory until the ballot is durable (storage/store_ballot.h). */
 #include "raft/replica_inner.h"
 #include "raft/replica_view.h"
+#include "storage/store_ballot.h"
 #include "storage/store_snapshot.h"
 
 void replica_newest_members(const struct replica *replica, struct guard_configuration *members)
@@ -34,7 +36,7 @@ static void save_ballot(struct replica *replica)
     if (term == store_term(store) && vote == store_voted_for(store)) return;
     /* Term and vote are one record: a term without its vote could vote twice after a restart. */
     CHECK(term >= store_term(store));
-    store_save_ballot(store, term, vote);
+    store_set_ballot(store, term, vote);
 }
 
 /* The barrier that the library makes by itself when it becomes leader; its payload is ours to

@@ -150,6 +150,7 @@ enum err ballot_open(struct ballot_file *file, struct disk *disk, const char *fo
         ballot_close(file);
         return refuse(file, err, message);
     }
+    file->saved = file->ballot;
     return OK;
 }
 
@@ -170,8 +171,15 @@ enum err ballot_against_log(const struct ballot_file *file, uint64_t last_term, 
     return ERR_CORRUPT;
 }
 
+static void encode_file(struct ballot_file *file, const struct ballot *ballot)
+{
+    ballot_encode(ballot, file->cluster_id, file->node_id, file->bytes);
+    memcpy(file->bytes + BALLOT_COPY_SIZE, file->bytes, BALLOT_COPY_SIZE);
+}
+
 enum err ballot_save(struct ballot_file *file, uint64_t term, uint64_t voted_for)
 {
+    CHECK(!file->is_saving);
     CHECK(term >= file->ballot.term);
     const struct ballot ballot = {.version = file->ballot.version + 1,
                                   .term = term,
@@ -184,19 +192,78 @@ enum err ballot_save(struct ballot_file *file, uint64_t term, uint64_t voted_for
     } else {
         /* The first save: the file appears whole or not at all. Its blocks are there from now on,
          * so a vote never meets a full disk. */
-        uint8_t bytes[BALLOT_FILE_SIZE];
-        ballot_encode(&ballot, file->cluster_id, file->node_id, bytes);
-        memcpy(bytes + BALLOT_COPY_SIZE, bytes, BALLOT_COPY_SIZE);
+        encode_file(file, &ballot);
         err = file->disk->create(file->disk->context, file->name, BALLOT_FILE_SIZE,
-                                 slice_of(bytes, sizeof bytes), &file->file);
+                                 slice_of(file->bytes, sizeof file->bytes), &file->file);
         if (err != OK) file->file = -1;
     }
-    if (err == OK) file->ballot = ballot;
+    if (err == OK) file->ballot = file->saved = ballot;
     return err;
+}
+
+static void ballot_write_done(struct disk_op *op);
+
+/* Writes the copy at @offset, or creates the file with both. An election waits for this, so it uses the log's lane. */
+static void submit_copy(struct ballot_file *file, uint64_t offset)
+{
+    const bool is_new = file->file < 0;
+    file->op = (struct disk_op){
+        .kind = is_new ? DISK_CREATE : DISK_WRITE,
+        .lane = DISK_LANE_LOG,
+        .file = file->file,
+        .sync = true,
+        .name = file->name,
+        .offset = offset,
+        .data = slice_of(file->bytes, is_new ? sizeof file->bytes : BALLOT_COPY_SIZE),
+        .done = ballot_write_done,
+        .owner = file,
+    };
+    file->disk->submit(file->disk->context, &file->op);
+}
+
+static void submit_newest(struct ballot_file *file)
+{
+    file->writing = file->ballot;
+    encode_file(file, &file->writing);
+    submit_copy(file, 0);
+}
+
+static void ballot_write_done(struct disk_op *op)
+{
+    struct ballot_file *file = op->owner;
+    if (op->result != OK)
+        fatal(EXIT_DISK, "%s: cannot be saved: %s", file->name, err_name(op->result));
+    if (op->kind == DISK_WRITE && op->offset == 0) {
+        submit_copy(file, BALLOT_COPY_SIZE);
+        return;
+    }
+
+    if (op->kind == DISK_CREATE) file->file = op->file;
+    file->saved = file->writing;
+    file->is_saving = file->saved.version != file->ballot.version;
+    if (file->is_saving) submit_newest(file);
+}
+
+void ballot_submit(struct ballot_file *file, uint64_t term, uint64_t voted_for, uint32_t lease_ms)
+{
+    CHECK(term >= file->ballot.term);
+    file->ballot = (struct ballot){.version = file->ballot.version + 1,
+                                   .term = term,
+                                   .voted_for = voted_for,
+                                   .lease_ms = lease_ms};
+    if (file->is_saving) return;
+    file->is_saving = true;
+    submit_newest(file);
+}
+
+void ballot_wait(struct ballot_file *file)
+{
+    while (file->is_saving) file->disk->wait(file->disk->context, &file->op);
 }
 
 void ballot_close(struct ballot_file *file)
 {
+    CHECK(!file->is_saving);
     if (file->file >= 0) file->disk->close(file->disk->context, file->file);
     file->file = -1;
 }

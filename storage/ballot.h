@@ -24,11 +24,11 @@
 #define BALLOT_NAME_SIZE 160u
 
 struct ballot {
-    /* Grows by one per save, from 1. The larger valid copy wins. 0: never saved. */
+    /* Grows with each save, from 1. The larger valid copy wins. 0: never saved. */
     uint64_t version;
     uint64_t term;
     uint64_t voted_for; /* Replica id, or 0 when no vote was cast in this term. */
-    uint32_t lease_ms;  /* See store_lease.h. */
+    uint32_t lease_ms;  /* See store_ballot.h. */
 };
 
 /* Fills the BALLOT_COPY_SIZE bytes at @copy. */
@@ -42,12 +42,17 @@ enum err ballot_pick(struct slice file, uint64_t cluster_id, uint64_t node_id,
                      struct ballot *ballot, uint32_t *repair);
 
 struct ballot_file {
-    struct ballot ballot; /* As last saved. */
+    struct ballot ballot; /* The newest one. */
+    bool is_saving;       /* It is not durable yet, and @op is pending. */
+    struct ballot saved;  /* The newest one that is durable. */
     struct disk *disk;
     disk_file file; /* -1 until the first save. */
     char name[BALLOT_NAME_SIZE];
     uint64_t cluster_id;
     uint64_t node_id;
+    struct ballot writing; /* The one in @bytes. */
+    struct disk_op op;
+    uint8_t bytes[BALLOT_FILE_SIZE];
 };
 
 /* Reads the vote of @folder, repairs a lagging copy. An absent file is a replica that never voted.
@@ -59,8 +64,14 @@ enum err ballot_open(struct ballot_file *file, struct disk *disk, const char *fo
  * was lost or replaced. ERR_CORRUPT and @message then; close the file yourself. */
 enum err ballot_against_log(const struct ballot_file *file, uint64_t last_term,
                             struct buf *message);
-/* Both copies are synced when it returns OK; on any error the caller ends the process. */
+/* Blocks. Both copies are synced when it returns OK; on any error the caller ends the process. */
 enum err ballot_save(struct ballot_file *file, uint64_t term, uint64_t voted_for);
+/* Saves in the background. Of the ballots that arrive during a save, only the last is written. A disk error ends the
+ * process. */
+void ballot_submit(struct ballot_file *file, uint64_t term, uint64_t voted_for, uint32_t lease_ms);
+/* Blocks until the newest ballot is durable. */
+void ballot_wait(struct ballot_file *file);
+/* No save may be pending. */
 void ballot_close(struct ballot_file *file);
 
 #endif

@@ -112,6 +112,7 @@ void store_close(struct store *store)
     store_compact_abandon(store);
     store_scrub_close(store);
     store_tidy_settle(store);
+    ballot_wait(&store->ballot);
     log_close(&store->log);
     ballot_close(&store->ballot);
     recent_deletes_close(&store->recent_deletes);
@@ -154,7 +155,6 @@ uint64_t store_voted_for(const struct store *store)
 
 COLD void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for)
 {
-    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_ELECTION);
     CHECK(term >= store_term(store));
     const enum err err = ballot_save(&store->ballot, term, voted_for);
     if (err != OK) {
@@ -232,7 +232,8 @@ COLD void store_cut(struct store *store, uint64_t index)
 
 void store_flush(struct store *store)
 {
-    log_flush(&store->log);
+    /* A start refuses a log with a later term than that of the ballot. */
+    if (!store->ballot.is_saving) log_flush(&store->log);
 }
 
 uint64_t store_flushing(const struct store *store)
@@ -243,6 +244,7 @@ uint64_t store_flushing(const struct store *store)
 COLD enum err store_flush_wait(struct store *store)
 {
     DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_RECONFIGURATION);
+    ballot_wait(&store->ballot);
     return log_flush_wait(&store->log);
 }
 

@@ -71,9 +71,9 @@ uint64_t store_cluster_id(const struct store *store); /* of the configuration */
 
 /* ---- ballot -------------------------------------------------------------------------------------- */
 
-uint64_t store_term(const struct store *store);      /* as last saved; 0 when never */
+uint64_t store_term(const struct store *store); /* the newest, see store_ballot.h; 0 when never */
 uint64_t store_voted_for(const struct store *store); /* replica id, 0 when none */
-/* Both copies are synced when it returns. Fatal on a disk error. */
+/* For offline tools: it blocks until both copies are synced. Fatal on a disk error. */
 void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for);
 
 /* ---- log ----------------------------------------------------------------------------------------- */

@@ -15,7 +15,7 @@ bool store_fits(const struct store *store, uint64_t size)
 
 bool store_starved(const struct store *store)
 {
-    return log_starved(&store->log);
+    return log_starved(&store->log) || store->ballot.is_saving;
 }
 
 const struct latency *store_write_latency(const struct store *store)

@@ -9,7 +9,7 @@
 uint64_t store_room(const struct store *store);
 /* See log_fits(). */
 bool store_fits(const struct store *store, uint64_t size);
-/* The disk owes us the next segment: entries wait for it, and it does not say that it is full. */
+/* The log cannot be written until the disk has saved the ballot, or has created the next segment without being full. */
 bool store_starved(const struct store *store);
 /* The last entry that could be applied, durable or not: it has a place in a file, or can be given one. Beyond the
  * persisted index these are the group under way and the next one. See log_placeable_index(). */

@@ -119,7 +119,8 @@ void shard_explain(const struct shard *shard, enum err err, char *message)
         return;
     }
     (void)snprintf(message, 512,
-                   "the disk has not completed a write of the log for %u seconds: it counts as "
+                   "the disk has not completed a write of the log, or of term and vote, for %u "
+                   "seconds: it counts as "
                    "lost; check the disk, then restart this node",
                    REPLICA_STALL_FATAL_MS / 1000);
 }

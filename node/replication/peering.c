@@ -17,6 +17,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/disk_blocking.h"
+#include "storage/store_ballot.h"
 #include "storage/store_disk.h"
 
 #define RECONNECT_MS 3000u /* Ample time for the members to dial a node that has restarted. */
@@ -52,6 +53,12 @@ void peering_record_version(struct core *core)
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " IDENTITY_FILE ": %s", err_name(err));
     if (err != OK) *flag = !*flag;
+}
+
+bool peering_holds_output(const struct core *core)
+{
+    const struct store *store = core->shard->store;
+    return store != NULL && store_is_saving_ballot(store);
 }
 
 uint64_t peering_known(const struct core *core)

@@ -32,7 +32,8 @@ struct core_link {
     uint64_t welcomed; /* our start id, as sent to its node */
     uint64_t process;  /* The peer_process() of its node, once it is admitted. */
     struct claim_hold hold;
-    bool awaits_save; /* Its WELCOME and its frames wait until the file of peers is durable. */
+    bool
+        awaits_save; /* Its input and its WELCOME wait for the file of peers, or for peering_holds_output(). */
 };
 
 struct peering {
@@ -77,6 +78,10 @@ void peering_announce_start(struct core *core);
 void peering_watch_leader(struct core *core);
 /* Call before each handshake. Updates this node's promises and the cluster version that the peer must support. */
 void peering_prepare_handshake(struct core *core);
+
+/* True while this node must send nothing to its peers, because a crash could still undo what its frames and handshakes
+ * state: its term, vote or lease promise. */
+bool peering_holds_output(const struct core *core);
 
 /* Returns a number that changes whenever this node's record of the peers' data directories changes. */
 uint64_t peering_known(const struct core *core);

@@ -6,6 +6,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
 #include "raft/guard.h"
+#include "storage/store_ballot.h"
 #include "storage/store_disk.h"
 
 #define FAULT_TEXT "another copy of this directory may have acted as this member"
@@ -54,7 +55,7 @@ static void begin(struct core *core, const struct consent *consent)
     for (uint32_t i = 0; i < core->peers->count; i++)
         core->peers->list[i].offer_received = (struct peer_offer){0};
     core->peering->is_rejoining = true;
-    store_save_ballot(core->shard->store, consent->term + 1, 0);
+    store_set_ballot(core->shard->store, consent->term + 1, 0);
     peering_skip_incarnations(core, consent->incarnation);
     loss_start_over(core->shard, &fault, core->now_ms);
 }

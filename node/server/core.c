@@ -176,6 +176,7 @@ static NOINLINE void fill(struct core *core, struct peer *peer)
 
 NOINLINE void core_flush_peer(struct core *core, struct peer *peer)
 {
+    if (peering_holds_output(core)) return;
     for (uint32_t i = 0; i < FLUSHES_MAX; i++) {
         if (peer->uses_lanes) fill(core, peer);
         const uint64_t size = peer_queued(peer);

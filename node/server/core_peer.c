@@ -479,6 +479,8 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     }
     if (inner->from == 0 && inner->certified != NULL) learn_names(core);
     link_feed(inner, slice_of(data, size));
+    /* The answer to a HELLO states this node's promises. */
+    if (inner->from == 0 && peering_holds_output(core)) link->awaits_save = true;
     if (link->awaits_save) {
         if (inner->in.size > UNSAVED_INPUT_SIZE_MAX) close_link(core, link);
         return;
@@ -540,7 +542,10 @@ static void resume_saved_links(struct core *core)
     /* Another caller may have taken the error of the write that these links await. */
     if (err == OK && find_unsaved_link(core) != NULL)
         err = peering_remember(core, peering_known(core));
-    for (struct core_link *link; err != ERR_AGAIN && (link = find_unsaved_link(core)) != NULL;) {
+    for (struct core_link *link; (link = find_unsaved_link(core)) != NULL;) {
+        /* Resuming a link may start another save. */
+        if (err == OK) err = peering_holds_output(core) ? ERR_AGAIN : peering_poll_save(core);
+        if (err == ERR_AGAIN) return;
         link->awaits_save = false;
         if (err == OK) {
             core_link_bytes(core, &link->link, (const uint8_t *)"", 0);
@@ -582,7 +587,8 @@ void core_tick_links(struct core *core)
             core->now_ms - link->opened_ms >= core->config->handshake_timeout_ms) {
             core->stats.links_refused++;
             close_link(core, link);
-        } else if (link->link.from != 0 && peers_find(core->peers, link->link.from) == NULL) {
+        } else if (link->link.from != 0 && peers_find(core->peers, link->link.from) == NULL &&
+                   !peering_holds_output(core)) {
             part_with(core, link);
         }
     }

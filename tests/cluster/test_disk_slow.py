@@ -123,7 +123,7 @@ class Frozen(Mounted):
 
     @unittest.skipUnless("--long" in harness.sys.argv, "takes 30 seconds: only with --long")
     def test_f13_a_vote_that_hangs_ends_its_node(self):
-        # Nothing is being written when the disk stops, so nobody knows until the vote must be saved: by the loop itself.
+        # Nothing is being written when the disk stops, so nobody knows until the vote must be saved.
         cluster = self.cluster
         cluster.nodes[0].call("SET", "before", "1")
         cluster.wait_converged()

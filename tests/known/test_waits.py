@@ -3,7 +3,6 @@
 
 from known import Case, expected_failure, happens, harness, has_input
 
-import faultio
 from importing import run
 
 
@@ -32,23 +31,6 @@ class RestartedScript(Waits):
             return not (has_input(client, 3) and client.read())
         with expected_failure("a write waits"):
             self.assertFalse(happens(is_blocked, 30), "a write waits")
-
-
-class BlockingStateChanges(Waits):
-    def test_saving_a_vote_does_not_block_the_event_loop(self):
-        cluster = self.cluster(3, start=False)
-        faults = {node: faultio.Faults(node) for node in cluster.nodes}
-        for node, fault in faults.items():
-            node.environment = fault.environment
-        leader, follower = cluster.start().leader(), cluster.followers()[0]
-        client = self.connect(follower)
-        self.addCleanup(faults[follower].disarm)
-        faults[follower].arm(faultio.SYNC, faultio.HANG, name="/vote")
-        leader.kill()
-        harness.wait_until("the vote is being saved", lambda: faults[follower].hits > 0)
-        client.send("PING")
-        with expected_failure("PING waits"):
-            self.assertTrue(has_input(client, 2), "PING waits")
 
 
 class SlowSearches(Waits):

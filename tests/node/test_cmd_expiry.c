@@ -228,7 +228,7 @@ TEST(cmd_expiry, after_a_start_only_locks_resume_where_the_log_was)
     EXPECT_TRUE(number(&fixture, "KV.LOCK lock 3600000 me", 0) > 0);
     fixture_run(&fixture, 150000); /* Nobody writes, and yet the log says the time. */
     fixture_stop(&fixture);
-    fixture.now_ms = 5;
+    fixture.now_ms = fixture.disk.now = 5;
     fixture.wall_ms += 600000;
     fixture_start(&fixture);
     EXPECT_EQ(number(&fixture, "PEXPIRETIME absolute", 0), (int64_t)noon);

@@ -1,5 +1,7 @@
 #include "tests/raft/cluster.h"
 
+#include "storage/store_ballot.h"
+
 static uint64_t boot_ms(void *context)
 {
     return ((const struct cluster *)context)->now;
@@ -300,6 +302,7 @@ void cluster_collect(struct cluster *cluster, uint32_t from)
 {
     struct node *node = &cluster->nodes[from];
     struct buf all = {0};
+    if (store_is_saving_ballot(node->store)) return; /* As in core_flush_peer(). */
     if (cluster->rate > 0) {
         collect_slowly(cluster, from);
         return;

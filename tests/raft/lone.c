@@ -1,5 +1,7 @@
 #include "tests/raft/lone.h"
 
+#include "storage/store_inner.h"
+
 static struct buf taken;
 
 static void welcome(struct lone *lone)
@@ -128,6 +130,7 @@ bool lone_take(struct lone *lone, uint64_t to, uint8_t type, struct message *mes
     struct peer *peer = peers_find(&lone->node->peers, to);
     bool is_found = false;
     taken.size = 0;
+    ballot_wait(&lone->node->store->ballot); /* No frame leaves a node earlier. */
     if (peer_queued(peer) == 0) return false;
     buf_append(&taken, peer->out.data + peer->out_start, peer_queued(peer));
     peer->out_start = peer->out.size;

@@ -162,6 +162,7 @@ static void w05_terms(uint64_t bits_off, uint64_t *before, uint64_t *after)
     cluster->nodes[0].guards = (uint32_t)(GUARD_ALL & ~bits_off);
     cluster_up(cluster, 0);
     EXPECT_EQ(replica_role(cluster->nodes[0].replica), REPLICA_LEADER);
+    (void)cluster_elect(cluster); /* It has not acted as leader before it is ready. */
     *before = replica_term(cluster->nodes[0].replica);
     cluster_down(cluster, 0, true);
     cluster_up(cluster, 0);
@@ -591,6 +592,7 @@ static uint64_t w22_latency(bool is_on)
     struct cluster *cluster = cluster_start(3, 3, 22);
     const uint32_t leader = cluster_elect(cluster);
     uint64_t longest = 0;
+    cluster_run(cluster, CLUSTER_HEARTBEAT_MS); /* No follower lags behind the barrier. */
     cluster->delay_min = cluster->delay_max = 1;
     if (!is_on) cluster->nodes[leader].replica->config.guards &= (uint32_t)~BIT(22);
     for (uint32_t i = 0; i < 8; i++) {

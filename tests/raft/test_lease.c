@@ -1,5 +1,5 @@
 /* Leader leases on one replica, whose peers are played by the test. */
-#include "storage/store_lease.h"
+#include "storage/store_ballot.h"
 #include "tests/raft/lone.h"
 
 #define DURATION_MS (CLUSTER_ELECTION_MS / 2)
@@ -214,6 +214,7 @@ TEST(lease, a_node_that_no_longer_grants_votes_immediately_after_a_restart)
     EXPECT_TRUE(grants(2, 2, DURATION_MS));
     lone.cluster->now += DURATION_MS + LEASE_STORED_GRACE_MS;
     lease_tick(lone.replica, false);
+    lone_sync(&lone);
     lone_restart(&lone);
     EXPECT_TRUE(votes(false));
     lone_close(&lone);

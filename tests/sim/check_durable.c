@@ -1,20 +1,37 @@
 #include "tests/sim/check_durable.h"
 
 #include "raft/replica.h"
-#include "storage/store.h"
+#include "storage/store_inner.h"
 #include "tests/sim/sim.h"
+
+void check_durable_sent(struct sim_node *node)
+{
+    const struct store *store = node->core != NULL ? core_store(node->core) : NULL;
+    if (store == NULL || node->is_dying) return;
+    node->durable.sent_term = store_term(store);
+    node->durable.sent_vote = store_voted_for(store);
+}
 
 void check_durable_note(struct sim_node *node)
 {
     struct check_durable *durable = &node->durable;
     struct store *store = core_store(node->core);
     const struct replica *replica = core_replica(node->core);
+    const struct ballot sent = {.term = durable->sent_term, .voted_for = durable->sent_vote};
+    durable->sent_term = durable->sent_vote = 0;
     if (core_repairing(node->core)) return; /* What it promised before still stands. */
     durable->has_promises = false;
     if (store == NULL || replica == NULL) return;
     durable->has_promises = true;
     durable->term = replica_term(replica);
     durable->voted_for = store_term(store) == durable->term ? store_voted_for(store) : 0;
+    if (store->ballot.is_saving) {
+        const struct ballot *saved = &store->ballot.saved;
+        const bool is_sent_newer = sent.term > saved->term ||
+                                   (sent.term == saved->term && sent.voted_for != 0);
+        durable->term = is_sent_newer ? sent.term : saved->term;
+        durable->voted_for = is_sent_newer ? sent.voted_for : saved->voted_for;
+    }
     durable->persisted = store_persisted_index(store);
     durable->persisted_term = store_term_at(store, durable->persisted);
 }

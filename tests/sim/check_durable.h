@@ -18,6 +18,9 @@ struct check_durable {
     uint64_t last;      /* last index, as last seen in this life, */
     uint64_t last_term; /* and its term */
 
+    uint64_t sent_term; /* The ballot in memory when it last sent bytes to a peer, in this life. */
+    uint64_t sent_vote;
+
     bool has_promises; /* the rest is valid */
     uint64_t term;
     uint64_t voted_for;
@@ -25,6 +28,8 @@ struct check_durable {
     uint64_t persisted_term;
 };
 
+/* The node sends bytes to a peer. Whatever they are, its current term and vote count as promised. */
+void check_durable_sent(struct sim_node *node);
 /* The node is about to die with what it now has. */
 void check_durable_note(struct sim_node *node);
 /* It came back. */

@@ -638,7 +638,8 @@ TEST(health, without_shard_0_nodes_stay_ready_unless_sick_or_restarted)
     }
 
     sim->nodes[0].net.stuck_thread_count = one_stuck_thread;
-    sim_run_for(sim, 5000);
+    /* If the other node's probe meets the leadership transfer, this one stays ready for two more rounds. */
+    sim_run_for(sim, 7000);
     EXPECT_FALSE(is_ready(0));
     sim->nodes[0].net.stuck_thread_count = NULL;
 

@@ -249,6 +249,7 @@ TEST(twopc_sharing, slow_links_do_not_split_a_batch)
     const uint64_t count = stats->write_count;
     for (uint32_t i = 0; i < SHARD_COUNT * 9; i++)
         sim->net.link_delay[i / 9][i / 3 % 3][i % 3] = 100 * SIM_MS;
+    sim->net.cut_share = 0; /* The pipeline must arrive in one piece. */
     sim_session_send(client, "INCR c\r\nINCR p\r\nINCR b");
     for (uint32_t i = 0; i < 3; i++) EXPECT_TEXT(receive(client), ":1\r\n");
     EXPECT_EQ(stats->write_count, count + 1);

@@ -325,7 +325,14 @@ static uint64_t do_peer_send(void *context, uint64_t node_id, const uint8_t *dat
     struct sim_conn *conn = dialled(node, node_id);
     if (conn == NULL) return 0;
     if (conn->is_broken || is_mute(node)) return size;
+    check_durable_sent(node);
     return sim_net_send(node->sim, conn, 0, data, size);
+}
+
+static uint64_t do_link_send(void *context, void *connection, const uint8_t *data, uint64_t size)
+{
+    check_durable_sent(context);
+    return do_conn_send(context, connection, data, size);
 }
 
 static void do_peer_close(void *context, uint64_t node_id)
@@ -368,7 +375,7 @@ struct net sim_net_of(struct sim_node *node)
                         .client_close = do_conn_close,
                         .peer_send = do_peer_send,
                         .peer_close = do_peer_close,
-                        .link_send = do_conn_send,
+                        .link_send = do_link_send,
                         .link_close = do_conn_close,
                         .hash = sim_hash,
                         .boot_ms = boot_ms,

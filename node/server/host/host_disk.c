@@ -607,7 +607,10 @@ static enum err without_handles(enum err err)
 static enum err run_in_lane(void *context, struct disk_op *op)
 {
     const char *what = op->kind == DISK_READ ? "a read" : "a background operation";
-    WATCHED(context, op->lane == DISK_LANE_LOG ? "a write of the log" : what);
+    if (op->lane == DISK_LANE_LOG)
+        what = op->name == NULL ? "a write of the log"
+                                : "a write of a small file, such as term and vote";
+    WATCHED(context, what);
     return without_handles(run_op(context, op));
 }
 

@@ -70,7 +70,7 @@ static void execute(struct host_lanes *lanes, struct disk_op *op)
 
     const struct disk_op finished = *op;
     lane_complete(&lanes->list[op->lane], op);
-    if (finished.lane == DISK_LANE_LOG)
+    if (finished.lane == DISK_LANE_LOG && finished.kind == DISK_WRITE)
         host_scheduler_note_log_write(finished.data.size, finished.elapsed_us);
 }
 
