@@ -139,7 +139,7 @@ uint64_t guard_w03_last_index(const struct guard_view *view, bool is_stale, uint
 uint64_t guard_w04_term(const struct guard_view *view, const struct message *result);
 /* Must an append up to @end be withheld from a voter that the uncommitted change at @change demotes? */
 bool guard_demotion_waits(const struct guard_view *view, uint64_t end, uint64_t change);
-/* W18, rule B: must everything be on disk before the messages of this update leave? */
+/* W18, rule B: must an entry be on disk before it is sent? @has_change: a change in the log is not durable yet. */
 bool guard_w18_waits(const struct guard_view *view, bool has_change);
 bool guard_rule_b_waits(const struct guard_view *view, uint64_t end, uint64_t persisted);
 

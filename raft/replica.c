@@ -439,8 +439,6 @@ FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
     hasten_election(replica);
     if (replica->ended == OK && replica->now_ms >= replica->timer_ms) replica_fire_timer(replica);
     if (replica->ended == OK && replica->transfer_to != 0) advance_transfer(replica);
-    /* A step above may have waited for the disk: the library must know what is applied as stored. */
-    if (replica->ended == OK) replica_report_persisted(replica);
     /* The entries that have brought news of a commit go to the disk first, which works meanwhile. */
     if (replica->ended == OK && has_to_apply(replica)) store_flush(store);
     if (replica->ended == OK) apply(replica);

@@ -266,12 +266,16 @@ static bool is_in_memory(const struct replica *replica, uint64_t index)
            store_records_near(replica->store, index);
 }
 
-/* Rule B: a sole voter sends only the entries that it has persisted. */
+/* A leader sends only the entries that it has persisted if it is the sole voter (rule B), or has yet to persist a
+ * membership change (W18). */
 static bool awaits_fsync(const struct replica *replica, uint64_t index)
 {
-    if (!replica->is_sole_voter) return false;
+    const uint64_t change = replica->raft.configuration_uncommitted_index;
+    if (!replica->is_sole_voter && change == 0) return false;
     const struct guard_view view = replica_view(replica);
-    return guard_rule_b_waits(&view, index, store_persisted_index(replica->store));
+    const uint64_t persisted = store_persisted_index(replica->store);
+    return guard_rule_b_waits(&view, index, persisted) ||
+           (index > persisted && guard_w18_waits(&view, change > persisted));
 }
 
 bool replica_may_send_entry(const struct replica *replica, struct peer *peer, uint64_t index)

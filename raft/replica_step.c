@@ -56,13 +56,11 @@ static COLD void append_library_barrier(struct replica *replica, const struct ra
     raft_free(update->entries.batch[0].batch);
 }
 
-/* True when a change is among them. */
-static NOINLINE bool append_entries(struct replica *replica, const struct raft_update *update,
+static NOINLINE void append_entries(struct replica *replica, const struct raft_update *update,
                                     const struct replica_source *source)
 {
     struct store *store = replica->store;
     const struct raft_entry *batch = update->entries.batch;
-    bool has_change = false;
     CHECK(!replica->is_installing);
     CHECK(update->entries.n > 0);
     CHECK(update->entries.index <= store_last_index(store) + 1);
@@ -75,7 +73,7 @@ static NOINLINE bool append_entries(struct replica *replica, const struct raft_u
     }
     if (source->entries == NULL) {
         append_library_barrier(replica, update);
-        return false;
+        return;
     }
     /* The library skips entries that it has; its batch points into the array that it was given. */
     CHECK(batch >= source->entries);
@@ -83,7 +81,6 @@ static NOINLINE bool append_entries(struct replica *replica, const struct raft_u
     for (uint32_t i = 0; i < update->entries.n; i++) {
         const struct message_entry *part = &source->parts[skipped + i];
         CHECK(part->term == batch[i].term);
-        if (part->type == RECORD_CHANGE) has_change = true;
         if (part->type == RECORD_CHANGE) replica->is_noted = false;
         if (replica->owner != NULL && update->entries.n == 1) {
             store_append_from(store, part->record, replica->owner);
@@ -97,7 +94,6 @@ static NOINLINE bool append_entries(struct replica *replica, const struct raft_u
         }
     }
     if (source->owns_batch) raft_free(batch[0].batch);
-    return has_change;
 }
 
 static COLD void begin_install(struct replica *replica, struct raft_update *update,
@@ -116,13 +112,6 @@ static COLD void begin_install(struct replica *replica, struct raft_update *upda
         replica->stats.snapshots_abandoned++;
         replica->ended = ERR_AGAIN;
     }
-}
-
-/* Must the log be durable before the messages of this update leave? */
-static bool must_wait(const struct replica *replica, bool has_change)
-{
-    const struct guard_view view = replica_view(replica);
-    return guard_w18_waits(&view, has_change);
 }
 
 static bool votes_in(const struct raft_configuration *configuration, uint64_t id)
@@ -252,7 +241,6 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
     struct raft *raft = &replica->raft;
     struct raft_update update;
     const unsigned short before = raft->state;
-    bool has_change = false;
     CHECK(replica->ended == OK);
     memset(&update, 0, sizeof update);
     event->time = replica->now_ms;
@@ -267,17 +255,14 @@ FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *ev
     }
 
     save_ballot(replica);
-    if (update.flags & (RAFT_UPDATE_ENTRIES)) has_change = append_entries(replica, &update, source);
+    if (update.flags & (RAFT_UPDATE_ENTRIES)) append_entries(replica, &update, source);
     if (update.flags & (RAFT_UPDATE_SNAPSHOT)) begin_install(replica, &update, source);
     replica->is_sole_voter = is_sole_voter(raft);
-    /* When the disk has no room for it, appends are held back: the library repeats them. */
-    const bool is_held = must_wait(replica, has_change) && store_flush_wait(replica->store) != OK;
     /* Before the messages: what is said from here on must not wait behind entries that nobody needs any more. */
     if (before == RAFT_LEADER && raft->state != RAFT_LEADER) replica_drop_bigs(replica);
     if (update.flags & (RAFT_UPDATE_MESSAGES)) {
         for (uint32_t i = 0; i < update.messages.n; i++) {
             const struct raft_message *message = &update.messages.batch[i];
-            if (is_held && message->type == RAFT_APPEND_ENTRIES) continue;
             if (raft->configuration_uncommitted_index != 0 && reveals_demotion(replica, message))
                 continue;
             replica_send(replica, message, source);

@@ -1,7 +1,6 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
 #include "storage/encrypted_disk.h"
 #include "storage/log_index.h"
 #include "storage/store_inner.h"
@@ -243,7 +242,6 @@ uint64_t store_flushing(const struct store *store)
 
 COLD enum err store_flush_wait(struct store *store)
 {
-    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_RECONFIGURATION);
     ballot_wait(&store->ballot);
     return log_flush_wait(&store->log);
 }

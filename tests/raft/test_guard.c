@@ -499,7 +499,10 @@ static bool w18_is_durable(uint64_t bits_off)
     EXPECT_TRUE(replica_ready(lone.replica));
     lone_drop(&lone);
     EXPECT_EQ(replica_submit_change(lone.replica, &next, lone.cluster->now), OK);
-    EXPECT_TRUE(lone_take(&lone, 2, WIRE_APPEND, &append));
+    for (uint32_t i = 0; !lone_take(&lone, 2, WIRE_APPEND, &append) || append.count == 0; i++) {
+        EXPECT_LT(i, 10);
+        lone_run(&lone, 1);
+    }
     EXPECT_EQ(append.count, 1);
     const bool is_durable = store_persisted_index(lone.node->store) == 3;
     lone_close(&lone);
