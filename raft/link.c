@@ -83,59 +83,74 @@ static const char *misfit(const struct peers *peers, const struct link *link,
     return NULL;
 }
 
+static COLD enum err refuse_unreadable(struct peers *peers, struct link *link, enum err err,
+                                       char *message)
+{
+    if (link->from == 0 && link->in.data[link->in_start] == HANDSHAKE_TLS_BYTE) {
+        snprintf(message, MESSAGE_SIZE, "it speaks TLS, and peer-cert-file is not given here");
+    } else if (link->from == 0) {
+        snprintf(message, MESSAGE_SIZE,
+                 "it did not send a peer handshake (is it a client, at the wrong port?)");
+    } else {
+        snprintf(message, MESSAGE_SIZE, "a frame of node %016llx cannot be read: %s",
+                 (unsigned long long)link->from, err_name(err));
+    }
+    return refuse(peers, link, link->from, err, message);
+}
+
+static inline enum err read_frame(struct peers *peers, struct link *link, struct wire_frame *frame,
+                                  char *message)
+{
+    uint64_t size = 0;
+    if (link->in_start == link->in.size) return ERR_MORE;
+    const struct slice input = slice_of(link->in.data + link->in_start,
+                                        link->in.size - link->in_start);
+    enum err err = wire_decode(input, frame, &size);
+    /* A stranger may not make us collect a big frame. */
+    if (err == ERR_MORE && link->from == 0 && input.size > HANDSHAKE_FRAME_SIZE_MAX)
+        err = ERR_CORRUPT;
+    if (err == ERR_MORE) return ERR_MORE;
+    if (err != OK) return refuse_unreadable(peers, link, err, message);
+    link->in_start += size;
+    return OK;
+}
+
+COLD enum err link_greet(struct peers *peers, struct link *link, struct wire_frame *frame,
+                         char *message)
+{
+    CHECK(link->from == 0);
+    message[0] = 0;
+    if (link->refused) return ERR_FOREIGN;
+    const enum err err = read_frame(peers, link, frame, message);
+    return err == OK ? greet(peers, link, frame, message) : err;
+}
+
 enum err link_next(struct peers *peers, struct link *link, uint64_t now_ms,
                    struct wire_frame *frame, char *message)
 {
     message[0] = 0;
     if (link->refused) return ERR_FOREIGN;
     fragment_release(link->parts);
-    for (;;) {
-        uint64_t size = 0;
-        if (link->in_start == link->in.size) return ERR_MORE;
-        const struct slice input = slice_of(link->in.data + link->in_start,
-                                            link->in.size - link->in_start);
-        enum err err = wire_decode(input, frame, &size);
-        /* A stranger may not make us collect a big frame. */
-        if (err == ERR_MORE && link->from == 0 && input.size > HANDSHAKE_FRAME_SIZE_MAX) {
-            err = ERR_CORRUPT;
-        }
-        if (err == ERR_MORE) return ERR_MORE;
-        if (err != OK) {
-            if (link->from == 0 && input.data[0] == HANDSHAKE_TLS_BYTE) {
-                snprintf(message, MESSAGE_SIZE,
-                         "it speaks TLS, and peer-cert-file is not given here");
-            } else if (link->from == 0) {
-                snprintf(message, MESSAGE_SIZE,
-                         "it did not send a peer handshake (is it a client, at the wrong port?)");
-            } else {
-                snprintf(message, MESSAGE_SIZE, "a frame of node %016llx cannot be read: %s",
-                         (unsigned long long)link->from, err_name(err));
-            }
-            return refuse(peers, link, link->from, err, message);
-        }
-        link->in_start += size;
-        if (link->from == 0) {
-            err = greet(peers, link, frame, message);
-            if (err != OK) return err;
-            continue;
-        }
-        struct peer *peer = peers_find(peers, link->from);
-        const char *why = misfit(peers, link, peer, frame);
-        if (why != NULL) {
-            snprintf(message, MESSAGE_SIZE, "node %016llx sent %s", (unsigned long long)link->from,
-                     why);
-            return refuse(peers, link, link->from, ERR_FOREIGN, message);
-        }
-        /* A node with a hung disk still sends pings and status reports, so those frames do not count as activity. */
-        if (frame->type < WIRE_PING) peer->heard_ms = now_ms;
-        handshake_flags(peer, frame->flags);
-        peer->received_count++;
-        peer->received_size += WIRE_HEADER_SIZE + frame->body.size;
-        if (frame->type != WIRE_FRAGMENT) return OK;
-        err = fragment_take(link->parts, frame);
-        if (err == OK || err == ERR_MORE) return OK;
-        snprintf(message, MESSAGE_SIZE, "node %016llx sent a fragment out of sequence",
-                 (unsigned long long)link->from);
-        return refuse(peers, link, link->from, err, message);
+    enum err err = link->from == 0 ? link_greet(peers, link, frame, message) : OK;
+    if (err == OK) err = read_frame(peers, link, frame, message);
+    if (err != OK) return err;
+
+    struct peer *peer = peers_find(peers, link->from);
+    const char *why = misfit(peers, link, peer, frame);
+    if (why != NULL) {
+        snprintf(message, MESSAGE_SIZE, "node %016llx sent %s", (unsigned long long)link->from,
+                 why);
+        return refuse(peers, link, link->from, ERR_FOREIGN, message);
     }
+    /* A node with a hung disk still sends pings and status reports, so those frames do not count as activity. */
+    if (frame->type < WIRE_PING) peer->heard_ms = now_ms;
+    handshake_flags(peer, frame->flags);
+    peer->received_count++;
+    peer->received_size += WIRE_HEADER_SIZE + frame->body.size;
+    if (frame->type != WIRE_FRAGMENT) return OK;
+    err = fragment_take(link->parts, frame);
+    if (err == OK || err == ERR_MORE) return OK;
+    snprintf(message, MESSAGE_SIZE, "node %016llx sent a fragment out of sequence",
+             (unsigned long long)link->from);
+    return refuse(peers, link, link->from, err, message);
 }

@@ -20,6 +20,9 @@ void link_close(struct link *link);
 void link_feed(struct link *link, struct slice bytes); /* copies */
 /* Queues the WELCOME ahead of the handshake, which may still end with a REFUSE. */
 void link_welcome(const struct peers *peers, struct link *link, uint64_t to);
+/* Like link_next(), but consumes only the HELLO, and returns OK if it is accepted. */
+enum err link_greet(struct peers *peers, struct link *link, struct wire_frame *frame,
+                    char *message);
 /* Returns the next valid frame; the handshake is handled internally. The frame is borrowed until the next
  * link_feed() or link_next(). A fragmented frame is returned when complete. Until then each fragment is returned as
  * a sign of life: WIRE_FRAGMENT, with the frame's type in @part and the body received so far.

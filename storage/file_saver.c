@@ -10,7 +10,7 @@ static void submit(struct file_saver *saver, const char *name)
     saver->is_busy = true;
     if (saver->error == ERR_NOSPACE) saver->error = OK;
     saver->op = (struct disk_op){.kind = DISK_REPLACE,
-                                 .lane = DISK_LANE_BACKGROUND,
+                                 .lane = saver->is_urgent ? DISK_LANE_LOG : DISK_LANE_BACKGROUND,
                                  .file = -1,
                                  .name = name,
                                  .data = buf_slice(&saver->writing),

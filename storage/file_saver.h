@@ -12,6 +12,8 @@ struct file_saver {
     struct buf writing, next;
     bool has_next;
     bool is_busy;
+    /* Optional: requests wait for the file, so it is written in the log's lane, ahead of all background work. */
+    bool is_urgent;
     enum err error;
     uint64_t
         *wakeup_ms; /* Optional: a deadline of the owner, which becomes 0 when the saver is done. */

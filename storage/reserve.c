@@ -4,7 +4,6 @@
 
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
-#include "storage/disk_blocking.h"
 #include "storage/encrypted_file.h"
 
 void reserve_init(struct reserve *reserve, struct disk *disk, const char *folder, uint64_t size)
@@ -135,13 +134,17 @@ bool reserve_release(struct reserve *reserve)
     return cut(reserve, RESERVE_REST);
 }
 
-bool reserve_spend(struct reserve *reserve)
+bool reserve_release_piece(struct reserve *reserve)
 {
-    DISK_MAY_BLOCK(reserve->disk, DISK_BLOCKING_DISK_FULL);
     const uint64_t piece = RESERVE_PIECE +
                            (reserve->disk->keyring != NULL ? ENCRYPTED_HEADER_SIZE : 0);
     if (reserve->held <= piece || reserve->is_pending) return false;
-    if (!cut(reserve, reserve->held - piece)) return false;
+    return cut(reserve, reserve->held - piece);
+}
+
+bool reserve_spend(struct reserve *reserve)
+{
+    if (!reserve_release_piece(reserve)) return false;
     reserve_settle(reserve);
     return true;
 }

@@ -46,8 +46,9 @@ uint64_t reserve_deadline(const struct reserve *reserve, bool is_allowed);
 bool reserve_release(struct reserve *reserve);
 /* The log may count on it: it is there and was not given up. */
 bool reserve_whole(const struct reserve *reserve);
-/* Gives a small piece back and returns when it is free: for a file that must be replaced. False: as
- * above. At start and for rare files only, since it waits for the disk. */
+/* Starts to give a small piece back, for a file that must be replaced. False: as above. */
+bool reserve_release_piece(struct reserve *reserve);
+/* The same, but it blocks until the piece is free. */
 bool reserve_spend(struct reserve *reserve);
 /* Waits for the operation under way. */
 void reserve_settle(struct reserve *reserve);

@@ -25,7 +25,7 @@ const struct latency *store_write_latency(const struct store *store)
 
 bool store_spend_reserve(struct store *store)
 {
-    return reserve_spend(&store->log.reserve);
+    return reserve_release_piece(&store->log.reserve);
 }
 
 const struct latency *store_write_part(const struct store *store, bool is_sync)

@@ -21,7 +21,7 @@ const struct latency *store_write_part(const struct store *store, bool is_sync);
 /* Bytes of memory that hold the newest part of the log. */
 uint64_t store_tail_size(const struct store *store);
 /* Gives back a little of the reserve, for a small file that found the disk full. False: there is
- * none. Waits for the disk. */
+ * none. Later operations of DISK_LANE_BACKGROUND find the space free. */
 bool store_spend_reserve(struct store *store);
 /* Moves the files from retired data keys to the current one, at @rate bytes per second. Call it periodically. */
 void store_reencrypt(struct store *store, uint64_t rate, uint64_t now_ms);

@@ -334,7 +334,7 @@ static void seal_result(struct store *store)
         manifest_close(&seal->next);
         /* With this base files would go: a little of the reserve is well spent for it. */
         if (seal->has_table || store->is_released)
-            seal->is_refused = !reserve_spend(&store->log.reserve);
+            seal->is_refused = !reserve_release_piece(&store->log.reserve);
         seal->has_table = false;
         return;
     }

@@ -183,10 +183,7 @@ static void replace_reused_start(struct core *core)
     } else if (peering->held_ms == 0) {
         peering->held_ms = core->now_ms;
     } else if (core->now_ms - peering->held_ms >= RENEW_MS) {
-        const struct identity before = *core->identity;
-        if (peering_reincarnate(core) == OK) return;
-        *core->identity = before;
-        peering_reconnect(core); /* The peers start their wait again. */
+        (void)peering_reincarnate(core); /* It only starts the save. */
     }
 }
 
@@ -276,7 +273,7 @@ static enum err record_move(struct core *core, struct peer *peer,
     peer->identity = *claimant;
     peer->is_known = false;
     peer->is_unlisted = peer->is_pending = true;
-    return peering_remember_now(core, before);
+    return peering_remember(core, before);
 }
 
 /* Returns true if the claimant is the member at a new address. Otherwise updates the objection of the hold. */

@@ -16,49 +16,49 @@
 #include "node/runtime/logger.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
-#include "storage/disk_blocking.h"
 #include "storage/store_ballot.h"
-#include "storage/store_disk.h"
 
 #define RECONNECT_MS 3000u /* Ample time for the members to dial a node that has restarted. */
 
-/* A full disk must not prevent startup: the log reserves space for this write. */
 enum err peering_save(struct core *core)
 {
-    enum err err = identity_save(core->disk, core->identity);
-    const bool has_store = core->shard->store != NULL;
-    if (err == ERR_NOSPACE && has_store && store_spend_reserve(core->shard->store)) {
-        err = identity_save(core->disk, core->identity);
-    }
-    return err;
+    state_files_change(&core->peering->files, STATE_FILE_IDENTITY);
+    state_files_wait(core);
+    return state_files_status(&core->peering->files, STATE_FILE_IDENTITY);
 }
 
-void peering_record_version(struct core *core)
+/* Saves a change of the identity that must be durable before a peer hears anything else from this node. */
+static void promise_identity(struct core *core)
 {
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
-    struct identity *identity = core->identity;
-    const uint8_t level = cluster_version_logged(core->shard);
-    bool *flag = NULL;
-    if (identity->is_new_cluster) {
-        if (level >= WIRE_LEVEL_FINALIZE || cluster_version_is_new(core->shard)) return;
-        flag = &identity->is_new_cluster;
-    } else {
-        flag = level >= WIRE_LEVEL_FINALIZE ? &identity->has_cluster_version_9
-                                            : &identity->has_cluster_version_8;
-        if (*flag || level < WIRE_LEVEL_CHUNKS) return;
-    }
-
-    *flag = !*flag;
-    const enum err err = identity_save(core->disk, identity);
-    if (err == ERR_IO || err == ERR_READ_ONLY)
-        fatal(EXIT_DISK, "file " IDENTITY_FILE ": %s", err_name(err));
-    if (err != OK) *flag = !*flag;
+    struct state_files *files = &core->peering->files;
+    state_files_change(files, STATE_FILE_IDENTITY);
+    files->promised_version = files->list[STATE_FILE_IDENTITY].version;
+    state_files_poll(core);
 }
 
 bool peering_holds_output(const struct core *core)
 {
     const struct store *store = core->shard->store;
-    return store != NULL && store_is_saving_ballot(store);
+    return core->peering->files.holds_output ||
+           (store != NULL && store_is_saving_ballot(store));
+}
+
+void peering_record_version(struct core *core)
+{
+    struct identity *identity = core->identity;
+    const uint8_t level = cluster_version_logged(core->shard);
+    if (identity->is_new_cluster) {
+        if (level >= WIRE_LEVEL_FINALIZE || cluster_version_is_new(core->shard)) return;
+        identity->is_new_cluster = false;
+    } else {
+        bool *flag = level >= WIRE_LEVEL_FINALIZE ? &identity->has_cluster_version_9
+                                                  : &identity->has_cluster_version_8;
+        if (*flag || level < WIRE_LEVEL_CHUNKS) return;
+        *flag = true;
+    }
+
+    state_files_change(&core->peering->files, STATE_FILE_IDENTITY);
+    state_files_poll(core);
 }
 
 uint64_t peering_known(const struct core *core)
@@ -76,61 +76,22 @@ uint64_t peering_known(const struct core *core)
 enum err peering_remember(struct core *core, uint64_t before)
 {
     if (peering_known(core) != before) {
-        core->peering->peers_unsaved = true;
+        state_files_change(&core->peering->files, STATE_FILE_PEERS);
         follow_record_peers(core);
     }
-    if (core->peering->peers_unsaved) {
-        core->peering->peers_unsaved = false;
-        core->peering->saver.wakeup_ms = &core->tick_ms;
-        identity_save_peers(&core->peering->saver, core->disk, core->peers);
-    }
-    return peering_poll_save(core);
-}
-
-enum err peering_poll_save(struct core *core)
-{
-    struct file_saver *saver = &core->peering->saver;
-    if (saver->is_busy) return ERR_AGAIN;
-    enum err err = file_saver_take_error(saver);
-    if (err == ERR_NOSPACE && core->shard->store != NULL) {
-        DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_DISK_FULL);
-        if (store_spend_reserve(core->shard->store)) {
-            identity_save_peers(saver, core->disk, core->peers);
-            file_saver_wait(saver);
-            err = file_saver_take_error(saver);
-        }
-    }
-    if (err == ERR_IO || err == ERR_READ_ONLY) fatal(EXIT_DISK, "file peers: %s", err_name(err));
-    core->peering->peers_unsaved |= err != OK;
-    return err;
-}
-
-enum err peering_remember_now(struct core *core, uint64_t before)
-{
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
-    const enum err err = peering_remember(core, before);
-    if (err != ERR_AGAIN) return err;
-    file_saver_wait(&core->peering->saver);
-    return peering_poll_save(core);
-}
-
-/* Persists @flag about this node before it promises anything that an earlier copy of the directory would not know. */
-static enum err persist_flag(struct core *core, bool *flag)
-{
-    if (*flag) return OK;
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_STARTUP);
-    *flag = true;
-    const enum err err = peering_save(core);
-    if (err == ERR_IO || err == ERR_READ_ONLY) {
-        fatal(EXIT_DISK, "file identity: %s", err_name(err));
-    }
-    *flag = err == OK;
-    return err;
+    state_files_poll(core);
+    return state_files_status(&core->peering->files, STATE_FILE_PEERS);
 }
 
 enum err peering_accepted(struct core *core)
 {
-    return persist_flag(core, &core->identity->is_accepted);
+    const struct state_files *files = &core->peering->files;
+    if (!core->identity->is_accepted) {
+        core->identity->is_accepted = true;
+        promise_identity(core);
+    }
+    if (!files->holds_output) return OK;
+    return state_files_status(files, STATE_FILE_IDENTITY) == ERR_NOSPACE ? ERR_NOSPACE : OK;
 }
 
 static void announce_outdated(struct core *core)
@@ -142,7 +103,8 @@ static void announce_outdated(struct core *core)
 void peering_outdated(struct core *core)
 {
     if (!core->peers->self_refused || core->identity->is_outdated) return;
-    (void)persist_flag(core, &core->identity->is_outdated); /* The next refusal retries. */
+    core->identity->is_outdated = true;
+    promise_identity(core);
     announce_outdated(core);
 
     /* The refusing member may have formed a quorum with a copy, and would overwrite this log once it leads. Its term
@@ -153,15 +115,11 @@ void peering_outdated(struct core *core)
         replica_restart(replica);
 }
 
-enum err peering_clear_outdated(struct core *core)
+void peering_clear_outdated(struct core *core)
 {
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RESYNC);
-    core->identity->is_outdated = false;
-    const enum err err = peering_save(core);
-    if (err == ERR_IO || err == ERR_READ_ONLY) fatal(EXIT_DISK, "file identity: %s", err_name(err));
-    core->identity->is_outdated = core->peers->self_refused = err != OK;
+    core->identity->is_outdated = core->peers->self_refused = false;
+    promise_identity(core);
     announce_outdated(core);
-    return err;
 }
 
 void peering_announce_start(struct core *core)
@@ -274,10 +232,8 @@ void peering_lost(struct core *core, uint64_t node_id)
 
 enum err peering_reincarnate(struct core *core)
 {
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_STARTUP);
     identity_reincarnate(core->identity, hash64_seeded("renew", 5, core->seed));
-    const enum err err = peering_save(core);
-    if (err != OK) return err;
+    promise_identity(core);
     peering_announce_start(core);
     peering_reconnect(core);
     return OK;

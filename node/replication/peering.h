@@ -8,11 +8,11 @@
 #include <string.h>
 
 #include "node/replication/claim.h"
+#include "node/replication/state_files.h"
 #include "raft/link.h"
 #include "raft/peer.h"
 #include "storage/base/err.h"
 #include "storage/base/list.h"
-#include "storage/file_saver.h"
 
 struct core;
 struct peer;
@@ -39,10 +39,7 @@ struct core_link {
 struct peering {
     struct list links; /* Of struct core_link. */
     uint32_t link_count;
-    bool peers_unsaved;         /* The peer list has changes that the saver lacks. */
-    struct file_saver saver;    /* Of the peer list. */
-    bool roster_unsaved;        /* The roster has changes that are not on disk. */
-    uint64_t roster_ms;         /* The earliest retry of that save. */
+    struct state_files files;
     uint64_t non_member_log_ms; /* When a rejected non-member was last logged. */
     struct peering_logged non_member_logged;
     struct peering_logged link_logged[PEERS_MAX]; /* Per peer: incoming connections. */
@@ -60,11 +57,12 @@ struct peering {
     uint64_t leader_due_ms;
 };
 
-/* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
+/* Saves the identity before the node serves. It blocks. ERR_NOSPACE: even the log's reserved space did not help. */
 enum err peering_save(struct core *core);
 /* Call periodically. Marks the identity once the log has a cluster version whose files release 0.4 must not open. */
 void peering_record_version(struct core *core);
-/* Starts a new incarnation, as a restart does, so that earlier frames are rejected. Returns disk errors. */
+/* Starts a new incarnation, as a restart does, so that earlier frames are rejected. The peers hear of it once it is
+ * durable. Returns OK. */
 enum err peering_reincarnate(struct core *core);
 /* Makes the next incarnation exceed @incarnation. peering_reincarnate() must follow. */
 void peering_skip_incarnations(struct core *core, uint64_t incarnation);
@@ -80,7 +78,7 @@ void peering_watch_leader(struct core *core);
 void peering_prepare_handshake(struct core *core);
 
 /* True while this node must send nothing to its peers, because a crash could still undo what its frames and handshakes
- * state: its term, vote or lease promise. */
+ * state: its term, vote or lease promise, its incarnation, that it is accepted or outdated, or its members. */
 bool peering_holds_output(const struct core *core);
 
 /* Returns a number that changes whenever this node's record of the peers' data directories changes. */
@@ -89,21 +87,18 @@ uint64_t peering_known(const struct core *core);
  * is then rejected even after this node restarts. @before is the earlier result of peering_known().
  * ERR_AGAIN: the write is in progress, and a tick follows its completion. */
 enum err peering_remember(struct core *core, uint64_t before);
-/* Returns the outcome of that write, or ERR_AGAIN. */
-enum err peering_poll_save(struct core *core);
-/* Like peering_remember(), but it blocks. For a member that has moved. */
-enum err peering_remember_now(struct core *core, uint64_t before);
 static inline bool peering_is_saved(const struct peering *peering)
 {
-    return !peering->peers_unsaved && !peering->saver.is_busy && peering->saver.error == OK;
+    return state_files_is_saved(&peering->files, STATE_FILE_PEERS);
 }
-/* Records that a peer has seen the current start, so the next start must be distinct from it. */
+/* Records that a peer has seen the current start, so the next start must be distinct from it. ERR_NOSPACE: the disk is
+ * too full for that. */
 enum err peering_accepted(struct core *core);
 /* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone.
  * A leader or candidate steps down. */
 void peering_outdated(struct core *core);
-/* Removes that mark. Returns disk errors. */
-enum err peering_clear_outdated(struct core *core);
+/* Removes that mark. */
+void peering_clear_outdated(struct core *core);
 
 /* True if the incoming connection from @node_id is open. */
 bool peering_linked(const struct core *core, uint64_t node_id);

@@ -1,7 +1,9 @@
 #include "node/replication/rejoin.h"
 
 #include "node/engine/shard.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/replication/peering.h"
+#include "node/replication/repair/integrity.h"
 #include "node/replication/repair/loss.h"
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
@@ -63,7 +65,7 @@ static void begin(struct core *core, const struct consent *consent)
 static void finish(struct core *core)
 {
     CHECK(loss_quarantined(core->shard));
-    if (peering_clear_outdated(core) != OK) return;
+    peering_clear_outdated(core);
     core->peering->is_rejoining = false;
     logger_write(core, CONFIG_INFO, "directory_accepted",
                  "all members accept this node again: it votes once it has resynced");
@@ -74,10 +76,21 @@ bool rejoin_is_cause(const struct damage_fault *fault)
     return strcmp(fault->what, FAULT_TEXT) == 0;
 }
 
+/* A crash may have lost the incarnation in which the quarantine began. No peer has heard of it, and no earlier one can
+ * end the quarantine. */
+static void restore_incarnation(struct core *core)
+{
+    const uint64_t incarnation = core->integrity->loss.quarantine.incarnation;
+    if (incarnation <= core->identity->incarnation) return;
+    peering_skip_incarnations(core, incarnation - 1);
+    (void)peering_reincarnate(core); /* It only starts the save. */
+}
+
 void rejoin_tick(struct core *core)
 {
     const struct shard *shard = core->shard;
     struct consent consent;
+    if (loss_quarantined(shard)) restore_incarnation(core);
     if (!core->peers->self_refused || core->stage != CORE_RUNNING || shard->replica == NULL ||
         shard->stalled_ms > 0 || store_nospace(shard->store) || !collect(core, &consent))
         return;

@@ -256,7 +256,7 @@ void core_destroy(struct core *core)
         session_destroy(proxy);
     }
     core_sharding_close(core);
-    file_saver_wait(&core->peering->saver);
+    state_files_wait(core);
     mem_free(core->sessions->table.buckets);
     mem_free(core->sessions->clients.buckets);
     mem_free(core->proxies->table.buckets);

@@ -27,7 +27,7 @@
 
 #define LINKS_MAX (4u * PEERS_MAX)
 #define SAY_AGAIN_MS 60000u
-#define UNSAVED_INPUT_SIZE_MAX MIB /* Of a link that awaits the save. Its node dials again. */
+#define UNSAVED_INPUT_SIZE_MAX (4u * MIB) /* Of a link that awaits a save. Its node dials again. */
 #define UNSAVED "its identity cannot be saved to disk, so it must reconnect: "
 
 static void close_link(struct core *core, struct core_link *link);
@@ -387,18 +387,21 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     return replica_receive(core->shard->replica, frame, core->now_ms);
 }
 
-/* The first answer to a node that dialled us. What it said of itself is on the disk before that leaves. */
+/* Reads the HELLO of a node that dialed this one. What it says of itself is durable before it gets the WELCOME, and
+ * before its frames count: a node that was held at a new address has sent some already. ERR_MORE: not yet. */
 static COLD enum err greet_link(struct core *core, struct core_link *link, uint64_t before,
-                                bool has_frame)
+                                struct wire_frame *frame, char *message)
 {
-    /* Only a node that was held at a new address can have sent a frame after its HELLO. */
-    const enum err err = has_frame ? peering_remember_now(core, before)
-                                   : peering_remember(core, before);
+    enum err err = link_greet(core->peers, &link->link, frame, message);
+    if (err != OK) return err;
+    err = peering_remember(core, before);
     link->awaits_save = err == ERR_AGAIN;
     if (err != OK && err != ERR_AGAIN) {
         link->link.out.size = 0;
+        (void)snprintf(message, 256, UNSAVED "%s", err_name(err));
         return err;
     }
+
     struct peer *peer = peers_find(core->peers, link->link.from);
     if (link->welcomed == 0) link->welcomed = core->identity->start_id;
     link->process = peer_process(&peer->identity);
@@ -406,7 +409,7 @@ static COLD enum err greet_link(struct core *core, struct core_link *link, uint6
     core->peering->link_logged[peer - core->peers->list].text = 0;
     supersede(core, link);
     core->more = true; /* A tick may have admitted it, with frames that need an iteration. */
-    return OK;
+    return link->awaits_save ? ERR_MORE : OK;
 }
 
 /* @from: the node behind the link, 0: it was not let in, and says that it is @claimed. */
@@ -448,7 +451,7 @@ static COLD void refuse_removed(struct core *core, struct link *link,
     handshake_refuse(core->peers, frame->from, text, HANDSHAKE_REMOVED, &link->out);
 }
 
-/* Every HELLO passes here before link_next() can accept it. False: the link is held, or was closed. */
+/* Every HELLO passes here before link_greet() can accept it. False: the link is held, or was closed. */
 static COLD bool may_shake_hands(struct core *core, struct core_link *link)
 {
     char message[256];
@@ -468,7 +471,7 @@ static COLD bool may_shake_hands(struct core *core, struct core_link *link)
 
 void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data, uint64_t size)
 {
-    char message[256]; /* link_next() begins it. */
+    char message[256]; /* link_greet() and link_next() begin it. */
     struct wire_frame frame = {0};
     struct core_link *link = outer(inner);
     enum err err = OK;
@@ -485,18 +488,13 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
         if (inner->in.size > UNSAVED_INPUT_SIZE_MAX) close_link(core, link);
         return;
     }
-    for (;;) {
-        const bool is_handshake = inner->from == 0;
-        const uint64_t before = is_handshake ? peering_known(core) : 0;
-        if (is_handshake && !may_shake_hands(core, link)) return;
+    if (inner->from == 0) {
+        const uint64_t before = peering_known(core);
+        if (!may_shake_hands(core, link)) return;
+        err = greet_link(core, link, before, &frame, message);
+    }
+    while (err == OK) {
         err = link_next(core->peers, inner, core->now_ms, &frame, message);
-        if (is_handshake && inner->from != 0) {
-            const enum err saved = greet_link(core, link, before, err != ERR_MORE);
-            if (saved != OK) {
-                err = saved;
-                (void)snprintf(message, sizeof message, UNSAVED "%s", err_name(err));
-            }
-        }
         if (err != OK) break;
         /* It has our answer, or it would send nothing. */
         if (link->welcomed == core->identity->start_id) err = peering_accepted(core);
@@ -538,13 +536,14 @@ static struct core_link *find_unsaved_link(const struct core *core)
 
 static void resume_saved_links(struct core *core)
 {
-    enum err err = peering_poll_save(core);
-    /* Another caller may have taken the error of the write that these links await. */
-    if (err == OK && find_unsaved_link(core) != NULL)
-        err = peering_remember(core, peering_known(core));
+    state_files_poll(core);
     for (struct core_link *link; (link = find_unsaved_link(core)) != NULL;) {
         /* Resuming a link may start another save. */
-        if (err == OK) err = peering_holds_output(core) ? ERR_AGAIN : peering_poll_save(core);
+        const struct state_files *files = &core->peering->files;
+        enum err err = state_files_status(files, STATE_FILE_PEERS);
+        if (err == OK && peering_holds_output(core))
+            err = state_files_status(files, STATE_FILE_IDENTITY) == ERR_NOSPACE ? ERR_NOSPACE
+                                                                                : ERR_AGAIN;
         if (err == ERR_AGAIN) return;
         link->awaits_save = false;
         if (err == OK) {

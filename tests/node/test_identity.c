@@ -30,6 +30,14 @@ static enum err open_again(struct identity *identity)
     return identity_open(&config, &disk.disk, 99, identity, message);
 }
 
+static void save_peers(const struct peers *peers)
+{
+    struct buf bytes = {0};
+    identity_encode_peers(peers, &bytes);
+    sim_disk_put(&disk, IDENTITY_PEERS_FILE, buf_slice(&bytes));
+    buf_close(&bytes);
+}
+
 TEST(identity, a_new_directory_remembers_who_it_is)
 {
     struct identity first;
@@ -266,10 +274,7 @@ TEST(identity, the_rows_of_peers)
     peers.list[1].identity.directory_id = 33;
     peers.list[1].identity.incarnation = 4;
     peers.list[1].identity.start_id = 44;
-    struct file_saver saver = {0};
-    identity_save_peers(&saver, &disk.disk, &peers);
-    file_saver_wait(&saver);
-    EXPECT_EQ(saver.error, OK);
+    save_peers(&peers);
     const struct slice bytes = sim_disk_file(&disk, "peers");
     EXPECT_EQ(identity_decode_peer(bytes, 1, &row), OK);
     EXPECT_EQ(row.node_id, 3);
@@ -310,10 +315,7 @@ TEST(identity, peers_of_version_1_have_no_start_ids)
     EXPECT_EQ(peers.list[1].identity.directory_id, 30);
     EXPECT_EQ(peers.list[1].identity.incarnation, 300);
     EXPECT_EQ(peers.list[1].identity.start_id, 0);
-    struct file_saver saver = {0};
-    identity_save_peers(&saver, &disk.disk, &peers);
-    file_saver_wait(&saver);
-    EXPECT_EQ(saver.error, OK);
+    save_peers(&peers);
     EXPECT_EQ(get_u32(sim_disk_file(&disk, "peers").data + 8), 2);
     EXPECT_EQ(identity_load_peers(&disk.disk, &peers, message), OK);
     EXPECT_EQ(peers.list[0].identity.incarnation, 200);

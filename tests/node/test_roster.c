@@ -347,12 +347,20 @@ TEST(roster, the_file_is_there_once_the_members_are_others_than_the_first_ones)
     trio_close(&trio);
 }
 
-static enum err (*replace)(void *context, const char *name, struct slice data);
+static void (*submit)(void *context, struct disk_op *op);
 static bool is_full;
 
-static enum err replace_unless_full(void *context, const char *name, struct slice data)
+static bool fail_for_space(struct disk_op *op)
 {
-    return is_full && strcmp(name, ROSTER_FILE) == 0 ? ERR_NOSPACE : replace(context, name, data);
+    op->result = ERR_NOSPACE;
+    return false;
+}
+
+static void submit_unless_full(void *context, struct disk_op *op)
+{
+    if (is_full && op->kind == DISK_REPLACE && strcmp(op->name, ROSTER_FILE) == 0)
+        op->prepare = fail_for_space;
+    submit(context, op);
 }
 
 /* Of the two that are left both are needed. One cannot note the change, so it does not acknowledge it. */
@@ -361,8 +369,8 @@ TEST(roster, f11_a_change_is_not_acknowledged_while_the_disk_is_too_full_to_note
     trio_open(&trio);
     struct disk *disk = &trio.members[1].disk.disk;
     const struct raft *raft = &core_at(&trio, 0)->shard->replica->raft;
-    replace = disk->replace;
-    disk->replace = replace_unless_full;
+    submit = disk->submit;
+    disk->submit = submit_unless_full;
     is_full = true;
     EXPECT_EQ(change(&trio, 0, 2, GUARD_NO_MEMBER), OK);
     trio_run(&trio, 2000);

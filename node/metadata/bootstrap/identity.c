@@ -95,7 +95,7 @@ enum err identity_decode(struct slice bytes, struct identity *identity)
     return err == OK ? decode_body(body, version, identity) : err;
 }
 
-static void encode(const struct identity *identity, struct buf *out)
+void identity_encode(const struct identity *identity, struct buf *out)
 {
     uint32_t flags = 0;
     if (identity->is_begun) flags |= FLAG_BEGUN;
@@ -288,7 +288,7 @@ enum err identity_open(const struct config *config, struct disk *disk, uint64_t 
 enum err identity_save(struct disk *disk, const struct identity *identity)
 {
     struct buf bytes = {0};
-    encode(identity, &bytes);
+    identity_encode(identity, &bytes);
     const enum err err = disk->replace(disk->context, IDENTITY_FILE, buf_slice(&bytes));
     buf_close(&bytes);
     return err;
@@ -341,24 +341,21 @@ enum err identity_load_peers(struct disk *disk, struct peers *peers, char *messa
     return err;
 }
 
-void identity_save_peers(struct file_saver *saver, struct disk *disk, const struct peers *peers)
+void identity_encode_peers(const struct peers *peers, struct buf *out)
 {
-    struct buf bytes = {0};
-    sealed_begin(&bytes, PEERS_MAGIC, PEERS_VERSION);
+    sealed_begin(out, PEERS_MAGIC, PEERS_VERSION);
     for (uint32_t i = 0; i < peers->count; i++) {
         if (!peer_exists(&peers->list[i])) continue;
-        buf_u64(&bytes, peers->list[i].identity.node_id);
-        buf_u64(&bytes, peers->list[i].identity.directory_id);
-        buf_u64(&bytes, peers->list[i].identity.incarnation);
-        buf_u64(&bytes, peers->list[i].identity.start_id);
+        buf_u64(out, peers->list[i].identity.node_id);
+        buf_u64(out, peers->list[i].identity.directory_id);
+        buf_u64(out, peers->list[i].identity.incarnation);
+        buf_u64(out, peers->list[i].identity.start_id);
         if (!peers->list[i].is_unlisted) continue;
         /* A second row without a directory id marks the start as unlisted. Release 0.5 skips it. */
-        buf_u64(&bytes, peers->list[i].identity.node_id);
-        buf_u64(&bytes, 0);
-        buf_u64(&bytes, peers->list[i].is_pending ? 0 : peers->list[i].identity.incarnation);
-        buf_u64(&bytes, peers->list[i].identity.start_id);
+        buf_u64(out, peers->list[i].identity.node_id);
+        buf_u64(out, 0);
+        buf_u64(out, peers->list[i].is_pending ? 0 : peers->list[i].identity.incarnation);
+        buf_u64(out, peers->list[i].identity.start_id);
     }
-    sealed_end(&bytes);
-    file_saver_save(saver, disk, IDENTITY_PEERS_FILE, buf_slice(&bytes));
-    buf_close(&bytes);
+    sealed_end(out);
 }

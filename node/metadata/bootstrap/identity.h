@@ -33,7 +33,6 @@
 #include "node/config/config.h"
 #include "raft/peer.h"
 #include "storage/disk.h"
-#include "storage/file_saver.h"
 
 #define IDENTITY_FILE "identity"
 #define IDENTITY_PEERS_FILE "peers"
@@ -97,13 +96,15 @@ enum err identity_open(const struct config *config, struct disk *disk, uint64_t 
                        struct identity *identity, char *message);
 /* The next start: another incarnation and start id, which nobody has accepted. Not saved. */
 void identity_reincarnate(struct identity *identity, uint64_t random);
+/* Appends the file `identity` to @out. */
+void identity_encode(const struct identity *identity, struct buf *out);
 /* Writes it; durable when it returns. Errors of the disk. */
 enum err identity_save(struct disk *disk, const struct identity *identity);
 /* Notes, durably, that the log exists from now on. */
 enum err identity_begin(struct disk *disk, struct identity *identity);
 /* What is known of the others: fills directory_id, incarnation and start_id of @peers. A missing file is fine. */
 enum err identity_load_peers(struct disk *disk, struct peers *peers, char *message);
-/* Writes it; durable when it returns. Errors of the disk. */
-void identity_save_peers(struct file_saver *saver, struct disk *disk, const struct peers *peers);
+/* Appends the file `peers` to @out. */
+void identity_encode_peers(const struct peers *peers, struct buf *out);
 
 #endif

@@ -18,10 +18,6 @@
 #include "node/session/sessions.h"
 #include "raft/guard.h"
 #include "storage/base/check.h"
-#include "storage/disk_blocking.h"
-#include "storage/store_disk.h"
-
-#define RETRY_MS 100u /* retry interval on a full disk */
 
 /* ---- peer slots ----------------------------------------------------------------------------------------- */
 
@@ -47,7 +43,7 @@ static void remove_peer(struct core *core, struct peer *peer)
     core->proxies->load[slot] = 0;
     core->proxies->size[slot] = 0;
     core->proxies->unread[slot] = 0;
-    core->peering->peers_unsaved = true;
+    state_files_change(&core->peering->files, STATE_FILE_PEERS);
     peers_remove(core->peers, peer);
 }
 
@@ -173,34 +169,21 @@ void follow_check(const struct core *core)
 
 /* ---- the file ------------------------------------------------------------------------------------------- */
 
-/* `identity` must record first that the membership has changed and that a log exists. */
-static enum err save_identity(struct core *core)
+static bool is_saved(const struct core *core)
 {
-    struct identity *identity = core->identity;
-    const struct identity before = *identity;
-    identity->has_changed = true;
-    identity->is_begun |= core->roster->newest.index > 0;
-    if (before.has_changed && before.is_begun == identity->is_begun) return OK;
-    const enum err err = peering_save(core);
-    if (err != OK) *identity = before;
-    return err;
+    return state_files_is_saved(&core->peering->files, STATE_FILE_MEMBERS);
 }
 
-/* A full disk must not stop the save: the log reserves space for it. */
+/* `identity` must record first that the membership has changed and that a log exists. */
 static void save(struct core *core)
 {
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
-    const uint64_t cluster_id = core->identity->cluster_id;
-    enum err err = save_identity(core);
-    if (err == OK) err = roster_save(core->disk, cluster_id, core->roster);
-    if (err == ERR_NOSPACE && store_spend_reserve(core->shard->store)) {
-        err = roster_save(core->disk, cluster_id, core->roster);
-    }
-    if (err == ERR_IO || err == ERR_READ_ONLY) {
-        fatal(EXIT_DISK, "file " ROSTER_FILE ": %s", err_name(err));
-    }
-    core->peering->roster_unsaved = err != OK;
-    core->peering->roster_ms = core->now_ms + RETRY_MS;
+    struct identity *identity = core->identity;
+    const bool is_begun = identity->is_begun || core->roster->newest.index > 0;
+    if (!identity->has_changed || is_begun != identity->is_begun)
+        state_files_change(&core->peering->files, STATE_FILE_IDENTITY);
+    identity->has_changed = true;
+    identity->is_begun = is_begun;
+    state_files_change(&core->peering->files, STATE_FILE_MEMBERS);
 }
 
 void follow_record_peers(struct core *core)
@@ -211,7 +194,7 @@ void follow_record_peers(struct core *core)
         if (peer->directory_id == 0) continue;
         is_new |= roster_record_node(core->roster, peer->node_id, peer->directory_id, peer->name);
     }
-    if (is_new && core->roster->is_kept) core->peering->roster_unsaved = true;
+    if (is_new && core->roster->is_kept) save(core);
 }
 
 /* Adopts a membership that a peer reported and that is newer than the local log's. */
@@ -221,8 +204,7 @@ static void adopt_peer_membership(struct core *core)
     if (roster_record_reported(core->roster, heard->index, buf_slice(&heard->payload))) {
         logger_write(core, CONFIG_INFO, "members_caught_up",
                      "the membership has changed since this node last saw it");
-        core->peering->roster_unsaved = true;
-        core->peering->roster_ms = 0;
+        save(core);
         follow_list(core);
     }
     heard->index = 0;
@@ -232,7 +214,7 @@ static void adopt_peer_membership(struct core *core)
 static bool is_settled(const struct core *core)
 {
     const struct roster *roster = core->roster;
-    return replica_has_noted(core->shard->replica) && !core->peering->roster_unsaved &&
+    return replica_has_noted(core->shard->replica) && is_saved(core) &&
            core->peers->heard.index == 0 && roster->newest.index == roster->committed.index &&
            !loss_quarantined(core->shard);
 }
@@ -246,12 +228,11 @@ static COLD void follow_changes(struct core *core)
     if (replica_changes(replica, &newest, &committed) &&
         roster_follow(core->roster, &newest, &committed, replica_committed(replica),
                       loss_quarantined(core->shard))) {
-        core->peering->roster_unsaved = true;
-        core->peering->roster_ms = 0;
+        save(core);
         follow_list(core);
     }
-    if (core->peering->roster_unsaved && core->now_ms >= core->peering->roster_ms) save(core);
-    if (!core->peering->roster_unsaved) replica_changes_noted(replica);
+    state_files_poll(core);
+    if (is_saved(core)) replica_changes_noted(replica);
 }
 
 void follow_turn(struct core *core)

@@ -68,7 +68,8 @@ uint64_t control_turn(struct core *core)
     if (core->sharding->map == NULL) return deadline_ms;
     control_status_report(core);
     deadline_ms = control_earlier(deadline_ms, control_status_turn(core));
-    deadline_ms = control_earlier(deadline_ms, control_replicas_turn(core));
+    if (!control_of(core)->root->awaits_first_save)
+        deadline_ms = control_earlier(deadline_ms, control_replicas_turn(core));
     deadline_ms = control_earlier(deadline_ms, control_leader_turn(core));
     return control_of(core)->root->has_own_change ? core->now_ms : deadline_ms;
 }

@@ -114,7 +114,8 @@ struct control_root {
     bool is_trusted;         /* The map is confirmed, or the wait for that has expired. */
     uint64_t trust_ms;       /* When an unconfirmed map is trusted; 0: not set yet. */
     struct file_saver saver;
-    uint64_t save_ms; /* The next attempt to write the file; UINT64_MAX: it is up to date. */
+    bool awaits_first_save; /* The disk has no map yet, so no replica may start. */
+    uint64_t save_ms;       /* The next attempt to write the file; UINT64_MAX: it is up to date. */
     struct control_replica replicas[SHARDS_MAX];
     uint64_t unsettled; /* A bit for each local replica that may differ from the map. */
     uint64_t replicas_ms;

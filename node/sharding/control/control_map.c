@@ -5,7 +5,6 @@
 #include "node/runtime/logger.h"
 #include "node/sharding/control/control_inner.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
 
 #define HEADER_KEY slice_of(SHARD_STORE_KEY, SHARD_STORE_KEY_SIZE)
 #define HEADER_SIZE 16u
@@ -71,27 +70,33 @@ enum err control_start(struct core *core, char *message)
     return OK;
 }
 
-static enum err save_first(struct core *core)
-{
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
-    core->identity->is_sharded = true;
-    const enum err err = peering_save(core);
-    core->identity->is_sharded = err == OK;
-    return err == OK ? shard_store_write_file(core->disk, core->sharding->map) : err;
-}
-
 /* After a crash the file may be older than the map in use, as on a node that lags. */
 static void save(struct core *core, struct control_root *root)
 {
-    enum err err = file_saver_take_error(&root->saver);
-    if (!core->identity->is_sharded) {
-        err = save_first(core);
-    } else if (err == OK) {
-        file_saver_save(&root->saver, core->disk, SHARD_STORE_FILE, buf_slice(&root->encoded));
-    }
+    const enum err err = file_saver_take_error(&root->saver);
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " SHARD_STORE_FILE ": %s", err_name(err));
     root->save_ms = err == OK ? UINT64_MAX : core->now_ms + SAVE_RETRY_MS;
+    if (err == OK)
+        file_saver_save(&root->saver, core->disk, SHARD_STORE_FILE, buf_slice(&root->encoded));
+}
+
+/* A release without shards must refuse the directory before that has a map or a replica. */
+static void begin_first_save(struct core *core, struct control_root *root)
+{
+    core->identity->is_sharded = root->awaits_first_save = true;
+    state_files_change(&core->peering->files, STATE_FILE_IDENTITY);
+    state_files_poll(core);
+}
+
+/* Returns false until the identity is durable. */
+static bool advance_first_save(struct core *core, struct control_root *root)
+{
+    state_files_poll(core);
+    if (!state_files_is_saved(&core->peering->files, STATE_FILE_IDENTITY)) return false;
+    root->awaits_first_save = root->save_ms != UINT64_MAX || root->saver.is_busy ||
+                              root->saver.error != OK;
+    return true;
 }
 
 bool control_map_is_logged(const struct core *core)
@@ -116,6 +121,7 @@ static void load(struct core *core, struct control_root *root)
         fatal(EXIT_BAD_DATA, "the shard map in the log: %s; upgrade or replace this node",
               err_name(err));
     root->save_ms = 0;
+    if (!core->identity->is_sharded) begin_first_save(core, root);
     distribute(core);
     for (uint32_t i = 0; shard->was_ready && i < shard->peers->count; i++)
         if (shard->peers->list[i].is_connected)
@@ -131,6 +137,8 @@ uint64_t control_map_turn(struct core *core)
         root->logged_version = logged_version(core);
         if (root->logged_version > root->nodes[0].report.map_version) load(core, root);
     }
+    if (root->awaits_first_save && !advance_first_save(core, root))
+        return core->now_ms + SAVE_RETRY_MS;
     if (core->now_ms >= root->save_ms || root->saver.error != OK) save(core, root);
     return root->save_ms;
 }
