@@ -4,7 +4,6 @@
 #include "node/metadata/bootstrap/sealed.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
 #include "storage/format/reserved.h"
 
 #define PREFIX_SIZE (sizeof RESERVED_USER - 1)
@@ -65,6 +64,7 @@ void users_init(struct users *users, const struct rules_commands *words)
 
 void users_close(struct users *users)
 {
+    file_saver_wait(&users->saver);
     users_table_close(&users->logged);
     users_table_close(&users->configured);
     user_destroy(users->open);
@@ -146,36 +146,56 @@ void users_open(struct users *users, struct disk *disk)
     if (err == OK) err = sealed_open(buf_slice(&bytes), MAGIC, 1, &format, &body);
     if (err != ERR_NOT_FOUND && (err != OK || !decode(users, body)))
         users->version = USERS_ANY_VERSION;
-    users->saved = users->version;
+    users->saved = users->submitted = users->version;
     users->is_ahead = users->version > 0;
     buf_close(&bytes);
 }
 
+static void encode(uint64_t version, const struct users_table *table, struct buf *out)
+{
+    sealed_begin(out, MAGIC, 1);
+    buf_u64(out, version);
+    for (uint32_t i = 0; i < table->count; i++) {
+        buf_u64(out, table->list[i]->created_version);
+        buf_sized(out, slice_text(table->list[i]->name));
+        buf_sized(out, buf_slice(&table->list[i]->rules));
+    }
+    sealed_end(out);
+}
+
 enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table)
 {
-    DISK_MAY_BLOCK(disk, DISK_BLOCKING_RECONFIGURATION);
     struct buf bytes = {0};
-    sealed_begin(&bytes, MAGIC, 1);
-    buf_u64(&bytes, version);
-    for (uint32_t i = 0; i < table->count; i++) {
-        buf_u64(&bytes, table->list[i]->created_version);
-        buf_sized(&bytes, slice_text(table->list[i]->name));
-        buf_sized(&bytes, buf_slice(&table->list[i]->rules));
-    }
-    sealed_end(&bytes);
+    encode(version, table, &bytes);
     const enum err err = disk->replace(disk->context, USERS_FILE, buf_slice(&bytes));
     buf_close(&bytes);
     return err;
 }
 
-static void save(struct users *users, struct disk *disk, uint64_t now_ms)
+static void collect_save(struct users *users, uint64_t now_ms)
 {
-    if (users->saved == users->version || now_ms < users->save_ms) return;
-    const enum err err = users_save(disk, users->version, &users->logged);
+    const enum err err = file_saver_take_error(&users->saver);
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " USERS_FILE ": %s", err_name(err));
-    if (err == OK) users->saved = users->version;
-    if (err != OK) users->save_ms = now_ms + SAVE_RETRY_MS;
+    if (err == OK) {
+        users->saved = users->submitted;
+    } else {
+        users->submitted = users->saved;
+        users->save_ms = now_ms + SAVE_RETRY_MS;
+    }
+}
+
+static void save(struct users *users, struct disk *disk, uint64_t now_ms)
+{
+    struct buf bytes = {0};
+    if (!users_are_saving(users)) collect_save(users, now_ms);
+    if (users->submitted == users->version || now_ms < users->save_ms) return;
+
+    encode(users->version, &users->logged, &bytes);
+    users->submitted = users->version;
+    users->saver.is_urgent = true;
+    file_saver_save(&users->saver, disk, USERS_FILE, buf_slice(&bytes));
+    buf_close(&bytes);
 }
 
 /* ---- the log ---------------------------------------------------------------------------------------------- */

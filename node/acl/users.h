@@ -17,7 +17,7 @@
 #include "node/acl/rules.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "node/session/head.h"
-#include "storage/disk.h"
+#include "storage/file_saver.h"
 
 #define USERS_MAX 4096u           /* Applies to the log and to the options separately. */
 #define USERS_SIZE_MAX (3u * MIB) /* Total bytes of rules, which a flush has to carry over. */
@@ -42,14 +42,23 @@ struct users {
     bool is_ahead;           /* `logged` is newer than the applied state. */
     struct head_read read;   /* Asks for the leader's position while is_ahead is set. */
     uint64_t saved, save_ms; /* The version in the file, and the earliest time to retry saving. */
-    uint64_t looked_index;   /* The applied index at the last check. */
+    uint64_t submitted;      /* The last version that the saver has received. */
+    struct file_saver saver;
+    uint64_t looked_index; /* The applied index at the last check. */
 };
 
 void users_init(struct users *users, const struct rules_commands *words);
 void users_close(struct users *users);
 /* Reads the users file. A corrupt file yields USERS_ANY_VERSION. */
 void users_open(struct users *users, struct disk *disk);
+/* Writes the file of a node that has not started yet. It blocks. */
 enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table);
+/* While this is true, a crash could bring older users back, so no change may be acknowledged. A full disk does not
+ * count. */
+static inline bool users_are_saving(const struct users *users)
+{
+    return users->saver.is_busy;
+}
 
 static inline bool users_are_unknown(const struct users *users)
 {

@@ -1,6 +1,7 @@
 #include "node/commands/barrier.h"
 
 #include "node/acl/login.h"
+#include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/engine/shard.h"
 #include "node/replication/leader.h"
@@ -90,6 +91,9 @@ bool barrier_run(struct core *core, struct session *session)
         login->is_delayed = false;
         /* The session has no user yet that could have been deleted. */
         (void)login_resolve(core, session);
+    } else if (users_are_saving(core->users)) {
+        /* On the leader, this keeps a pipeline of changes from holding the other replies forever. */
+        return false;
     } else if (session->replies.hold_counts[REPLY_APPLY] > 0) {
         const enum readindex_state state = readindex_ready(core, &session->head.read);
         if (state == READINDEX_WAITS) return false;

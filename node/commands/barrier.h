@@ -1,8 +1,8 @@
 /* barrier.h - makes a session wait until its node has applied all acknowledged ACL changes.
  *
  * A follower applies a change later than the leader, but authorizes logins, MONITOR, subscriptions and HTTP requests
- * locally. So the follower holds the leader's reply to a change until it has applied the change, and it obtains a read
- * index (node/replication/readindex.h) before a login.
+ * locally. So the follower holds the leader's reply to a change until it has applied and saved it, and it obtains a
+ * read index (node/replication/readindex.h) before a login.
  *
  * If no client command can do the waiting, the node inserts the request BARRIER_NAME into the session's input. This
  * request has no reply of its own. If a client sends it, it is an unknown command. */

@@ -152,7 +152,7 @@ static COLD void release_held_reply(struct core *core)
 
 static bool release_replies(struct core *core)
 {
-    if (!shard_release(core->shard)) return false;
+    if (!shard_release(core->shard, users_are_saving(core->users))) return false;
     if (!list_empty(&core->sessions->waiting)) release_waiting(core);
     return true;
 }

@@ -626,7 +626,7 @@ static NOINLINE void retire(struct shard *shard)
     shard->retired_effects += in_flight_count - shard->batches.node_count;
 }
 
-bool shard_release(struct shard *shard)
+bool shard_release(struct shard *shard, bool is_held)
 {
     const struct replica *replica = shard->replica;
     refresh_ownership(shard);
@@ -636,6 +636,7 @@ bool shard_release(struct shard *shard)
     const uint64_t retired = shard->batches.retired_number;
     const uint64_t confirmed = replica_read_confirmed(replica);
     if (retired == shard->retired_seen && confirmed == shard->confirmed_seen) return false;
+    if (is_held) return false;
     shard->retired_seen = retired;
     shard->confirmed_seen = confirmed;
     return true;

@@ -29,8 +29,9 @@ bool shard_evaluate_local(struct shard *shard, struct session *session,
                           bool is_indexed);
 /* When commands had their turn: sweeps, proposes the open batch. */
 void shard_end(struct shard *shard, uint64_t now_ms);
-/* True: more replies may leave, those that wait for no more than retired_seen and confirmed_seen. */
-bool shard_release(struct shard *shard);
+/* True: more replies may leave, those that wait for no more than retired_seen and confirmed_seen. These do not
+ * advance while @is_held. */
+bool shard_release(struct shard *shard, bool is_held);
 uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms);
 void shard_check(const struct shard *shard);
 
