@@ -18,6 +18,7 @@
 
 #include "node/engine/memory/budget.h"
 #include "storage/base/bytes.h"
+#include "storage/file_saver.h"
 
 #define CLUSTER_OPTIONS_COUNT 13u
 #define CLUSTER_OPTIONS_TEXT_SIZE 32u
@@ -58,8 +59,9 @@ struct cluster_edits {
     struct cluster_configured recorded; /* The configuration before the pending edits. */
     uint32_t pending; /* The mask of the edits that may yet meet an older value. */
     uint64_t versions[CLUSTER_OPTIONS_COUNT]; /* The time of each edit. */
-    bool is_unsaved;                          /* `recorded` differs from the file. */
+    bool is_unsaved;                          /* The saver has yet to get `recorded`. */
     uint64_t save_ms;                         /* The next attempt after a failure. */
+    struct file_saver saver;
 };
 
 /* The state of core 0. Arrays are indexed like the table, and a mask has a bit for each row. */

@@ -269,6 +269,7 @@ void core_destroy(struct core *core)
     if (core->shard->store != NULL) backups_close(core->backups, core->shard->store);
     tracking_close(core);
     fanout_close(core->fanout);
+    file_saver_wait(&core->options->edits.saver);
     buf_close(&core->options->reported);
     buf_close(&core->options->originals);
     pubsub_close(core);

@@ -7,7 +7,6 @@
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
 
 #define MAGIC 0x736e6f6974704f6bull /* "kOptions" */
 #define VERSION 1u
@@ -60,11 +59,30 @@ enum err option_edits_decode(struct slice bytes, struct cluster_configured *conf
 }
 
 /* A full disk must not keep a node from starting. */
+static void collect_save(struct core *core)
+{
+    struct cluster_edits *edits = &core->options->edits;
+    const enum err err = file_saver_take_error(&edits->saver);
+    if (err == OK) {
+        if (!edits->is_unsaved) edits->save_ms = 0;
+        return;
+    }
+
+    if (edits->save_ms == 0)
+        logger_write(
+            core, CONFIG_WARN, "options_refused",
+            "cannot write the file " SEALED_OPTIONS_FILE
+            ": %s; until a retry succeeds, check the overrides in `kvctl doctor` after a restart",
+            err_name(err));
+    edits->is_unsaved = true;
+    edits->save_ms = core->now_ms + RETRY_MS;
+}
+
 static void save(struct core *core)
 {
-    DISK_MAY_BLOCK(core->disk, DISK_BLOCKING_RECONFIGURATION);
     struct cluster_edits *edits = &core->options->edits;
     struct buf bytes = {0};
+    if (!edits->saver.is_busy) collect_save(core);
     if (!edits->is_unsaved || core->now_ms < edits->save_ms) return;
     sealed_begin(&bytes, MAGIC, VERSION);
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
@@ -74,18 +92,9 @@ static void save(struct core *core)
         buf_u8(&bytes, edits->recorded.defaults >> at & 1);
     }
     sealed_end(&bytes);
-    const enum err err = core->disk->replace(core->disk->context, SEALED_OPTIONS_FILE,
-                                             buf_slice(&bytes));
+    file_saver_save(&edits->saver, core->disk, SEALED_OPTIONS_FILE, buf_slice(&bytes));
     buf_close(&bytes);
-
-    if (err != OK && edits->save_ms == 0)
-        logger_write(
-            core, CONFIG_WARN, "options_refused",
-            "cannot write the file " SEALED_OPTIONS_FILE
-            ": %s; until a retry succeeds, check the overrides in `kvctl doctor` after a restart",
-            err_name(err));
-    edits->is_unsaved = err != OK;
-    edits->save_ms = err != OK ? core->now_ms + RETRY_MS : 0;
+    edits->is_unsaved = false;
 }
 
 void option_edits_open(struct core *core)
@@ -107,6 +116,8 @@ void option_edits_open(struct core *core)
     edits->is_unsaved = err != OK;
     option_edits_note(core, &edits->recorded);
     save(core);
+    file_saver_wait(&edits->saver);
+    collect_save(core);
 }
 
 void option_edits_note(struct core *core, const struct cluster_configured *before)
