@@ -11,13 +11,9 @@
 
 enum disk_blocking {
     DISK_BLOCKING_NEVER,
-    DISK_BLOCKING_STARTUP,  /* The replica opens or reopens its store, or meets its first peer. */
-    DISK_BLOCKING_ELECTION, /* It saves its term, its vote, or a new duration of read leases. */
-    DISK_BLOCKING_RESYNC,   /* A snapshot transfer to it, or its quarantine, begins or ends. */
-    /* Members, users, options or the cluster version change, which must be durable to take effect. */
-    DISK_BLOCKING_RECONFIGURATION,
-    DISK_BLOCKING_DISK_FULL, /* A small file can be written only by releasing reserved space. */
-    DISK_BLOCKING_ORACLE,    /* A check of the simulator reads a file. A node never uses this. */
+    DISK_BLOCKING_STARTUP, /* The replica opens or reopens its store. */
+    DISK_BLOCKING_RESYNC,  /* A snapshot transfer to it, or its quarantine, begins or ends. */
+    DISK_BLOCKING_ORACLE,  /* A check of the simulator reads a file. A node never uses this. */
 };
 
 struct disk_blocking_scope {

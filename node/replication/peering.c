@@ -39,8 +39,7 @@ static void promise_identity(struct core *core)
 bool peering_holds_output(const struct core *core)
 {
     const struct store *store = core->shard->store;
-    return core->peering->files.holds_output ||
-           (store != NULL && store_is_saving_ballot(store));
+    return core->peering->files.holds_output || (store != NULL && store_is_saving_ballot(store));
 }
 
 void peering_record_version(struct core *core)

@@ -68,7 +68,8 @@ void state_files_poll(struct core *core)
             submit(core, kind);
     }
 
-    files->holds_output = files->list[STATE_FILE_IDENTITY].saved_version < files->promised_version ||
+    files->holds_output = files->list[STATE_FILE_IDENTITY].saved_version <
+                              files->promised_version ||
                           (state_files_status(files, STATE_FILE_MEMBERS) == ERR_AGAIN &&
                            state_files_status(files, STATE_FILE_IDENTITY) != ERR_NOSPACE);
 }

@@ -1,0 +1,88 @@
+"""Mutants of what waits for the identity, the members, the users and the first shard map. See mutants.py."""
+
+MUTANTS = [
+    (
+        "state files: a change is sent before the leader's fsync",
+        "raft/replica_send.c",
+        "change > persisted",
+        "false",
+        ["test_guard w18"],
+    ),
+    (
+        "state files: a promise of the identity holds nothing",
+        "node/replication/peering.c",
+        "    files->promised_version = files->list[STATE_FILE_IDENTITY].version;\n",
+        "",
+        ["scenarios state_files.a_new_incarnation"],
+    ),
+    (
+        "state files: an accepted start is not saved",
+        "node/replication/peering.c",
+        "is_accepted = true;\n        promise_identity(core);",
+        "is_accepted = true;",
+        ["scenarios state_files.a_node_is_silent_until"],
+    ),
+    (
+        "state files: a lost incarnation is not restored",
+        "node/replication/rejoin.c",
+        "if (loss_quarantined(shard)) restore_incarnation",
+        "if (false) restore_incarnation",
+        ["scenarios state_files.a_quarantine"],
+    ),
+    (
+        "state files: the members hold nothing",
+        "node/replication/state_files.c",
+        "STATE_FILE_MEMBERS) == ERR_AGAIN",
+        "STATE_FILE_MEMBERS) == ERR_IO",
+        ["scenarios state_files.a_node_is_silent_while"],
+    ),
+    (
+        "state files: the members precede the identity",
+        "node/replication/state_files.c",
+        "kind != STATE_FILE_MEMBERS ||",
+        "true ||",
+        ["scenarios state_files.a_node_is_silent_while"],
+    ),
+    (
+        "state files: unsaved members are acknowledged",
+        "node/replication/membership/follow.c",
+        "if (is_saved(core)) replica_changes_noted",
+        "replica_changes_noted",
+        ["test_roster f11"],
+    ),
+    (
+        "state files: a full disk does not use the reserve",
+        "node/replication/state_files.c",
+        "err == ERR_NOSPACE && !file->uses_reserve",
+        "false && !file->uses_reserve",
+        ["scenarios state_files.a_full_disk"],
+    ),
+    (
+        "state files: frames behind a HELLO do not wait",
+        "node/server/core_peer.c",
+        "return link->awaits_save ? ERR_MORE : OK;",
+        "return OK;",
+        ["scenarios state_files.frames_behind"],
+    ),
+    (
+        "state files: the leader acknowledges unsaved users",
+        "node/engine/run/shard_run.c",
+        "if (is_held) return false;",
+        "(void)is_held;",
+        ["scenarios state_files.the_leader"],
+    ),
+    (
+        "state files: a follower acknowledges unsaved users",
+        "node/commands/barrier.c",
+        "users_are_saving(core->users)",
+        "false",
+        ["scenarios state_files.a_follower"],
+    ),
+    (
+        "state files: a replica precedes the first map",
+        "node/sharding/control/control.c",
+        "!control_of(core)->root->awaits_first_save",
+        "true",
+        ["scenarios state_files.no_replica"],
+    ),
+]
