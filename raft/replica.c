@@ -363,14 +363,10 @@ static COLD void advance_install(struct replica *replica)
     const enum snapshot_state state = snapshot_turn(&replica->snapshot_in, replica->store,
                                                     replica->peers, replica_last_leader(replica),
                                                     replica->now_ms);
-    if (state == SNAPSHOT_COMPLETE && store_install_finish(replica->store) == OK) {
-        replica->stats.snapshots_installed++;
-        replica->ended = ERR_AGAIN;
-    } else if (state == SNAPSHOT_COMPLETE || state == SNAPSHOT_LOST) {
-        store_install_abort(replica->store);
-        replica->stats.snapshots_abandoned++;
-        replica->ended = ERR_AGAIN;
-    }
+    if (state != SNAPSHOT_COMPLETE && state != SNAPSHOT_LOST) return;
+    replica->has_snapshot = state == SNAPSHOT_COMPLETE;
+    replica->stats.snapshots_abandoned += state == SNAPSHOT_LOST;
+    replica->ended = ERR_AGAIN;
 }
 
 /* What a leader counts on: a peer that comes back with less runs on an older copy of its disk (handshake.h). Entries
@@ -476,7 +472,7 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 
 uint64_t replica_deadline(const struct replica *replica)
 {
-    if (replica->ended != OK) return replica->now_ms;
+    if (replica->ended != OK) return replica->is_suspended ? UINT64_MAX : replica->now_ms;
     if (readgate_wants(&replica->gate) && may_probe(replica)) return replica->now_ms;
     if (has_to_apply(replica)) return replica->now_ms;
     if (replica->has_backlogs && replica_backlog_is_due(replica)) return replica->now_ms;
@@ -527,7 +523,7 @@ uint64_t replica_term(const struct replica *replica)
 uint64_t replica_last_leader(const struct replica *replica)
 {
     if (is_leader(replica)) return replica->config.id;
-    if (replica->raft.state != RAFT_FOLLOWER) return 0;
+    if (replica->raft.state != RAFT_FOLLOWER && !replica->is_suspended) return 0;
     return replica->leader_term == replica->raft.current_term ? replica->leader : 0;
 }
 

@@ -99,8 +99,8 @@ enum err replica_submit_change(struct replica *replica,
 /* The end of a turn: reports what became durable, fires timers, applies what is committed,
  * sends bases, runs read rounds, starts the next log write. Call it every turn.
  * ERR_CORRUPT or ERR_IO: the log could not be read back: the node must stop serving this shard.
- * ERR_AGAIN: an installed base became the state on disk: destroy this replica, close and open the
- * store, create it again (also after an install that had to be given up). */
+ * ERR_AGAIN: an install is complete (replica_suspend.h) or was given up: destroy this replica, close and open the
+ * store, create it again. */
 enum err replica_turn(struct replica *replica, uint64_t now_ms);
 /* In place of the second replica_turn() of a turn. False: there is something to give out, so call that. */
 bool replica_skip_turn(struct replica *replica);

@@ -131,6 +131,8 @@ struct replica {
     uint64_t proposed_ms;
     uint64_t timer_ms;
     bool is_installing;
+    bool has_snapshot;   /* See replica_has_snapshot(). */
+    bool is_suspended;   /* See replica_suspend.h. */
     bool is_sole_voter;  /* by the newest configuration */
     bool is_noted;       /* the newest change, see replica_changes_noted() */
     uint64_t ready_term; /* of which an entry is applied that we added as its leader */

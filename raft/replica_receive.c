@@ -1,5 +1,6 @@
 /* Messages of peers: decoded, checked by the guard, and only then handed to the library. */
 #include "raft/replica_inner.h"
+#include "raft/replica_suspend.h"
 #include "raft/replica_view.h"
 #include "storage/manifest.h"
 #include "storage/store_memory.h"
@@ -563,7 +564,10 @@ enum err replica_receive(struct replica *replica, const struct wire_frame *frame
 {
     struct peer *peer = peers_find(replica->peers, frame->from);
     enum err err = OK;
-    if (replica->ended != OK) return OK;
+    if (replica->ended != OK) {
+        replica_note_leader(replica, frame, now_ms);
+        return OK;
+    }
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
     if (replica->awake_ms <= replica->start_ms) replica->awake_ms = replica->now_ms;
     if (peer == NULL || frame->shard != replica->config.shard) {

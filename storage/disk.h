@@ -66,6 +66,7 @@ struct disk_op {
     bool sync;
     /* For a DISK_READ of @name with a @size of 0: reads the file's first block from the medium, and discards it. */
     bool is_probe;
+    bool is_call; /* @prepare is the whole operation: see disk_call.h. */
     const char *name;
     uint64_t offset;
     uint64_t size;
@@ -82,8 +83,8 @@ struct disk_op {
     void (*done)(struct disk_op *op); /* Only records; on the loop's thread, between turns. */
     void *owner;                      /* The submitter's. */
     struct disk_op *next;             /* The disk's while the operation is under way. */
-    /* NULL, except from the host or encrypted_disk.h. The disk calls it once, on the lane's thread, when the operation
-     * begins. It may change @offset, @size and @data. False: the operation is complete, and @result is set. */
+    /* NULL, except from the host, disk_call.h or encrypted_disk.h. The disk calls it once, on the lane's thread, when
+     * the operation begins. It may change @offset, @size and @data. False: it is complete, and @result is set. */
     bool (*prepare)(struct disk_op *op);
 };
 
@@ -141,6 +142,8 @@ struct disk {
     void (*submit)(void *context, struct disk_op *op);
     /* True if @op, a pending read of DISK_LANE_READ, still waits for its turn. NULL: reads begin in order. */
     bool (*is_queued)(void *context, const struct disk_op *op);
+    /* True if every submitted operation has been reported. NULL on the disks of offline tools. */
+    bool (*is_idle)(void *context);
     /* Returns after @op and, where its lane keeps an order, all before it are complete and their done was called. */
     void (*wait)(void *context, struct disk_op *op);
 };

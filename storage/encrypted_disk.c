@@ -220,7 +220,7 @@ static enum err wrapper_read_now(void *context, disk_file file, uint64_t offset,
 {
     struct wrapper *wrapper = context;
     const struct disk *inner = &wrapper->inner;
-    /* No lock: other threads open files only while this one waits for them in share(). */
+    /* No lock: other threads open files only while a store is being loaded, when nothing calls this. */
     const struct open_file *open = slot_of(wrapper, file);
     const struct data_key *key = open->file.key;
     if (open->is_exempt)
@@ -324,9 +324,19 @@ static bool prepare_change(struct disk_op *op)
     return op->result == OK;
 }
 
+static bool prepare_call(struct disk_op *op)
+{
+    struct disk_op *outer = ((const struct request *)op->owner)->outer;
+    CHECK(!outer->prepare(outer));
+    op->result = outer->result;
+    return false;
+}
+
 static void request_destroy(struct request *request)
 {
+    (void)pthread_mutex_lock(&request->wrapper->mutex);
     list_remove(&request->link);
+    (void)pthread_mutex_unlock(&request->wrapper->mutex);
     keyring_unpin(request->pin);
     buf_close(&request->stored);
     mem_free(request);
@@ -357,7 +367,7 @@ static void wrapper_submit(void *context, struct disk_op *op)
     if (op->kind == DISK_READ) {
         request->target = op->file >= 0 ? file_of(wrapper, op->file)
                                         : file_named(wrapper, op->name);
-    } else if (op->kind == DISK_WRITE || (op->kind == DISK_TRIM && op->file >= 0)) {
+    } else if ((op->kind == DISK_WRITE || op->kind == DISK_TRIM) && op->file >= 0) {
         request->target = claim_handle(wrapper, op->file);
     } else {
         request->target = claim_name(wrapper, op->name);
@@ -367,10 +377,13 @@ static void wrapper_submit(void *context, struct disk_op *op)
     request->handle = request->op.file = request->target.file.handle;
     request->op.prepare = op->kind == DISK_READ ? prepare_read : prepare_change;
     if (op->is_probe) request->op.prepare = NULL; /* There is nothing to decrypt. */
+    if (op->is_call) request->op.prepare = prepare_call;
     request->op.done = request_done;
     request->op.owner = request;
     list_init(&request->link);
+    (void)pthread_mutex_lock(&wrapper->mutex);
     list_append(&wrapper->requests, &request->link);
+    (void)pthread_mutex_unlock(&wrapper->mutex);
     op->next = &request->op;
     wrapper->inner.submit(wrapper->inner.context, &request->op);
 }
@@ -412,6 +425,12 @@ static bool wrapper_is_queued(void *context, const struct disk_op *op)
 {
     const struct disk *inner = inner_of(context);
     return inner->is_queued(inner->context, op->next);
+}
+
+static bool wrapper_is_idle(void *context)
+{
+    const struct disk *inner = inner_of(context);
+    return inner->is_idle(inner->context);
 }
 
 static enum err wrapper_rename(void *context, const char *from, const char *to)
@@ -499,6 +518,7 @@ void encrypted_disk_wrap(struct disk *disk, const struct keyring *keyring)
         .share = wrapper->inner.share != NULL ? wrapper_share : NULL,
         .submit = wrapper_submit,
         .is_queued = wrapper->inner.is_queued != NULL ? wrapper_is_queued : NULL,
+        .is_idle = wrapper->inner.is_idle != NULL ? wrapper_is_idle : NULL,
         .wait = wrapper_wait,
     };
 }

@@ -8,7 +8,7 @@
  *
  * Submitted operations are encrypted and decrypted on the thread of their lane. A write holds a copy of its data from
  * its start to its completion, and a read needs no memory. read_now(), submit() and wait() belong to one thread. The
- * other calls may also come from the threads of share(). */
+ * other calls may also come from the threads of share(), and all but read_now() from a call (disk_call.h). */
 #ifndef KV_STORAGE_ENCRYPTED_DISK_H
 #define KV_STORAGE_ENCRYPTED_DISK_H
 

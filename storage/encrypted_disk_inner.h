@@ -12,9 +12,10 @@
 struct wrapper {
     struct disk inner;
     const struct keyring *keyring;
-    pthread_mutex_t mutex; /* Guards @files. */
-    struct buf files;      /* struct open_file, by the wrapper's handle. */
-    struct buf ciphers;    /* struct sector_cipher, by the number of the key; for read_now(). */
+    pthread_mutex_t
+        mutex; /* Guards @files, and changes of @requests: a call (disk_call.h) may submit too. */
+    struct buf files;   /* struct open_file, by the wrapper's handle. */
+    struct buf ciphers; /* struct sector_cipher, by the number of the key; for read_now(). */
     struct list requests;
     struct rewrite *rewrite; /* NULL while there is no retired key. */
 };

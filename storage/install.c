@@ -136,7 +136,6 @@ void install_forget(struct install *install)
 
 void install_abort(struct install *install)
 {
-    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
     if (!install->active) return;
     install_close(install);
     install->has_leftovers = true;

@@ -646,6 +646,12 @@ void log_follow_key(struct log *log)
     if (spare_ready(log) || has_retired_key(log, log->active)) log_roll(log);
 }
 
+void log_drain(struct log *log)
+{
+    log_flush(log);
+    if (!log->stopped && is_idle_unmarked(log)) (void)write_mark(log);
+}
+
 void log_stop(struct log *log)
 {
     wait_write(log);

@@ -175,6 +175,8 @@ uint64_t log_deadline(const struct log *log);
 void log_roll(struct log *log);
 /* Leaves an active segment and a spare whose data key is retired (keyring.h). An append does so by itself. */
 void log_follow_key(struct log *log);
+/* Begins the next write that log_close() would wait for, if there is one. */
+void log_drain(struct log *log);
 /* Waits for all operations, after which the log never writes again: what is pending stays in memory. */
 void log_stop(struct log *log);
 uint32_t log_take_number(struct log *log); /* for a new file, above all others */

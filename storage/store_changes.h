@@ -6,6 +6,8 @@
 
 #include "storage/store.h"
 
+#define STORE_CHECKPOINT_SUFFIX ".search"
+
 /* How far the reader has rebuilt its data since the store was opened. */
 struct store_rebuild {
     bool
@@ -28,11 +30,14 @@ struct store_changes {
     /* Kept for the reader. */
     uint64_t
         database_sizes[SPACE_DATABASES]; /* The part of derived_size of each stored database. */
+    bool has_checkpoints;                /* The store was opened with files of derived data. */
     uint64_t opened_index;               /* The last index of the log when the store was opened. */
     struct store_rebuild rebuild;
 };
 
 struct store_changes *store_changes(struct store *store);
+/* Call after store_open(); it blocks. Sets has_checkpoints, and reads the definitions for store_poll_value(). */
+void store_changes_prepare(struct store *store);
 /* The derived data takes @size bytes, which count as part of store_memory(), and so toward every limit of the index. */
 void store_set_derived_size(struct store *store, uint64_t size);
 /* The revision of the newest flush of the stored @database; 0: none is known. */

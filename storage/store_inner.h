@@ -126,6 +126,7 @@ struct store {
     uint64_t padding_allowance;
     bool is_released;       /* Nothing is held any more, and files that were kept are to go. */
     bool is_replaced;       /* A received base is the state on disk: only closing makes sense. */
+    bool is_placeholder;    /* See store_reopen.h. */
     struct buf scratch;     /* The put that was read last, for a value. */
     struct buf unpacked;    /* The value that store_value() unpacked. */
     struct list reads;      /* struct store_read under way, by link. */

@@ -174,6 +174,7 @@ static enum err load_pass(struct load *load, struct store_partitions *parts, uin
     struct store_startup *startup = load->store->config.startup;
     store_partitions_select(parts, pass);
     for (uint32_t i = 0; i < load->store->manifest.file_count; i++) {
+        if (startup->is_canceled != NULL && *startup->is_canceled) return ERR_CLOSED;
         const enum err err = load_keys_of(load, parts, i);
         if (err != OK) return err;
         const uint64_t size = store_partitions_memory(parts, startup->size_max);

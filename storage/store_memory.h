@@ -17,6 +17,7 @@ struct store_startup {
     _Atomic uint64_t *sizes;
     uint32_t size_count, own;
     uint64_t node_size_max, size_min;
+    const _Atomic bool *is_canceled; /* Optional. Once it is true, the load ends with ERR_CLOSED. */
     uint64_t index_size; /* Set with that error: an estimate from a share of the keys; 0: none. */
 };
 

@@ -1,6 +1,5 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
 #include "storage/store_inner.h"
 #include "storage/store_snapshot.h"
 
@@ -120,7 +119,6 @@ enum err store_install_wait(struct store *store)
 
 enum err store_install_finish(struct store *store)
 {
-    DISK_MAY_BLOCK(store->config.disk, DISK_BLOCKING_RESYNC);
     CHECK(!store->is_replaced);
     struct install *incoming = &store->install;
     if (!install_complete(incoming)) return ERR_AGAIN;

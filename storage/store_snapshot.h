@@ -64,7 +64,7 @@ enum err store_install_chunk(struct store *store, uint64_t file_id, uint64_t off
 /* Writes what was taken, in the background. Every turn. ERR_NOSPACE, ERR_IO: the file under way was dropped. */
 enum err store_install_turn(struct store *store);
 enum err store_install_wait(struct store *store); /* the same, until it is written */
-/* Makes the received base the state on disk in one step. (Every file was verified as it came.)
+/* Makes the received base the state on disk in one step, and blocks. (Every file was verified as it came.)
  * ERR_AGAIN: pieces are missing, nothing changed. Otherwise nothing is written any more and the caller
  * must close this store and open it again: on OK the base is what it then finds, on ERR_NOSPACE it
  * finds the old state and what was received is lost. */

@@ -127,12 +127,19 @@ bool store_value_is_in_memory(struct store *store, const struct keydir_entry *en
            value_cache_has(&store->cache, value_cache_key_of(VALUE_CACHE_DECODED, info.place));
 }
 
-enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value)
+enum err store_value_stored(struct store *store, const struct keydir_entry *entry,
+                            struct slice *stored)
 {
     uint64_t size = 0;
     const struct keydir_info info = keydir_info(entry);
-    enum err err = from_memory(store, &info, value, &size);
-    if (err == ERR_AGAIN) err = from_disk(store, entry, size, true, value);
+    const enum err err = from_memory(store, &info, stored, &size);
+    return err == ERR_AGAIN ? from_disk(store, entry, size, true, stored) : err;
+}
+
+enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value)
+{
+    const struct keydir_info info = keydir_info(entry);
+    enum err err = store_value_stored(store, entry, value);
     if (err != OK || !info.is_packed) return err;
     store->unpacked.size = 0;
     buf_trim(&store->unpacked, MIB);

@@ -23,7 +23,10 @@
  * this store. ERR_AGAIN: read it in the background. */
 enum err store_value_now(struct store *store, const struct keydir_entry *entry,
                          struct slice *stored);
-/* The same without a system call. */
+/* The same, but it waits for the disk if it must. */
+enum err store_value_stored(struct store *store, const struct keydir_entry *entry,
+                            struct slice *stored);
+/* Like store_value_now(), without a system call. */
 enum err store_value_in_memory(struct store *store, const struct keydir_entry *entry,
                                struct slice *stored);
 /* Returns whether the value is in memory now, stored or decoded. It does not count as an access. */

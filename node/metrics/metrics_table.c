@@ -181,7 +181,8 @@ static const struct metric memory[] = {
 
 static const struct metric persistence[] = {
     {GAUGE(.info = "loading", NODE(is_installing),
-           .help = "1 while this node is installing a snapshot from another node.")},
+           .help = "1 while this node is installing a snapshot from another node, or reloading its "
+                   "data.")},
     {GAUGE(.info = "aof_enabled", .text = "1",
            .help = "Always 1. Every write is on disk before it is acknowledged.")},
     {TEXT(.info = "aof_last_write_status", NODE(disk_status),

@@ -13,6 +13,7 @@
 #include "node/replication/repair/repair_records.h"
 #include "node/runtime/context.h"
 #include "storage/base/hash.h"
+#include "storage/store_reopen.h"
 
 #define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */
 
@@ -221,7 +222,8 @@ static void watch_self(struct core *core)
         events_add(core, EVENT_START, "starts, version %s", KV_VERSION);
     }
     watch_repairs(core);
-    if (shard->store == NULL || shard->replica == NULL) return;
+    if (shard->store == NULL || shard->replica == NULL || store_is_placeholder(shard->store))
+        return;
     if (has_changed(&seen->is_installing, replica_installing(shard->replica)) &&
         seen->is_installing) {
         events_add(core, EVENT_SNAPSHOT, "is far behind and is receiving a snapshot");

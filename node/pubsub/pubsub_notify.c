@@ -10,6 +10,7 @@
 #include "node/types/type.h"
 #include "storage/format/effect.h"
 #include "storage/format/metadata.h"
+#include "storage/store_reopen.h"
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
 
@@ -190,7 +191,8 @@ void pubsub_turn(struct core *core)
     const uint64_t applied = store_applied_index(store);
     if (pubsub->is_due || core->shard->outbox.sealed > 0 || !list_empty(&pubsub->queue))
         pubsub_work(core);
-    if (pubsub_notify_classes(core) == 0 || pubsub->next == 0 || pubsub->next > applied + 1) {
+    if (pubsub_notify_classes(core) == 0 || pubsub->next == 0 ||
+        (pubsub->next > applied + 1 && !store_is_placeholder(store))) {
         pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
         pubsub->ordinal = 0;
         note_names(pubsub, store_databases(store));

@@ -11,6 +11,7 @@
 #include "node/replication/repair/repair_records.h"
 #include "node/runtime/context.h"
 #include "raft/resync.h"
+#include "storage/store_reopen.h"
 #include "storage/store_snapshot.h"
 
 const struct peer *leader_peer(const struct core *core)
@@ -48,6 +49,8 @@ static bool serves(const struct core *core, bool needs_leader, char *reason)
         text = "not started";
     } else if (loss_quarantined(shard)) {
         text = "quarantined: recovering lost state";
+    } else if (store_is_placeholder(shard->store)) {
+        text = "loading the data";
     } else if (replica_installing(shard->replica)) {
         uint64_t here = 0;
         uint64_t all = 0;

@@ -7,6 +7,7 @@
 #include "node/runtime/logger.h"
 #include "raft/peer.h"
 #include "storage/base/check.h"
+#include "storage/store_reopen.h"
 
 #define NOTE_MS 2000u               /* A node repeats KV.JOIN every second. */
 #define NOTE_PREFIX "unencrypted: " /* kvctl recognizes this. */
@@ -22,7 +23,7 @@ void plaintext_guard_announce(struct core *core, struct peer *peer)
 static bool is_new(const struct core *core)
 {
     const struct store *store = core->shard->store;
-    if (store == NULL || loss_quarantined(core->shard)) return false;
+    if (store == NULL || store_is_placeholder(store) || loss_quarantined(core->shard)) return false;
     const uint64_t last = store_last_index(store);
     if (last <= 1) return true;
 
@@ -41,6 +42,7 @@ static bool is_bootstrapping_with(const struct core *core, uint64_t id)
     const struct identity *identity = core->identity;
     const struct shard *shard = core->shard;
     if (!identity->is_new || shard->is_sharded || shard->store == NULL ||
+        store_is_placeholder(shard->store) ||
         spaces_key_count(store_spaces(shard->store), shard->now) > 0)
         return false;
     for (uint32_t i = 0; i < identity->member_count; i++) {

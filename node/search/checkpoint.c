@@ -5,19 +5,6 @@
 
 #include "node/search/indexer.h"
 #include "storage/base/check.h"
-#include "storage/disk_blocking.h"
-
-bool checkpoint_has_files(struct disk *disk)
-{
-    DISK_MAY_BLOCK(disk, DISK_BLOCKING_STARTUP);
-    struct buf names = {0};
-    const bool has_files = disk->list(disk->context, CHECKPOINT_FOLDER, &names) == OK &&
-                           names.size > 0 &&
-                           memmem(names.data, names.size, CHECKPOINT_SUFFIX,
-                                  sizeof CHECKPOINT_SUFFIX - 1) != NULL;
-    buf_close(&names);
-    return has_files;
-}
 
 void checkpoint_file_open(struct checkpoint_file *file, const struct indexer_index *index)
 {

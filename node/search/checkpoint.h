@@ -10,9 +10,10 @@
 
 #include "node/search/checkpoint_format.h"
 #include "storage/disk.h"
+#include "storage/store_changes.h"
 
 #define CHECKPOINT_FOLDER "shard-0000"
-#define CHECKPOINT_SUFFIX ".search"
+#define CHECKPOINT_SUFFIX STORE_CHECKPOINT_SUFFIX
 #define CHECKPOINT_NAME_SIZE 48u
 
 struct core;
@@ -58,7 +59,6 @@ struct checkpoint_writer {
 
 /* ---- checkpoint.c ---------------------------------------------------------------------------- */
 
-bool checkpoint_has_files(struct disk *disk);
 void checkpoint_file_open(struct checkpoint_file *file, const struct indexer_index *index);
 void checkpoint_file_submit(struct checkpoint_file *file, struct disk *disk, struct disk_op op);
 /* Waits for its operation. */

@@ -9,7 +9,6 @@
 #include "node/search/indexer_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
 #include "storage/store_past.h"
 #include "node/engine/memory/ceiling.h"
 #include "node/metadata/bootstrap/identity.h"
@@ -436,7 +435,7 @@ static void set_origin(const struct shard *shard, struct indexer_index *index,
     index->is_replacement = inherits && !predecessor->is_flushed && changes->rebuild.has_caught_up;
 }
 
-/* The store keeps a definition that it has just applied, so only a corrupt one is ever read in the background. */
+/* The store keeps a definition that it has just loaded or applied, so only a corrupt one is read in the background. */
 static enum err read_definition(struct shard *shard, const struct keydir_entry *entry,
                                 const struct indexer_index *index, struct slice *value)
 {
@@ -444,10 +443,7 @@ static enum err read_definition(struct shard *shard, const struct keydir_entry *
         *value = index->definition;
         return OK;
     }
-    if (!store_changes(shard->store)->is_opened)
-        return store_poll_value(shard->store, entry, value);
-    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_STARTUP);
-    return store_value(shard->store, entry, value);
+    return store_poll_value(shard->store, entry, value);
 }
 
 static void read_definitions(struct indexer *indexer)
@@ -540,7 +536,7 @@ struct indexer *indexer_follow(struct core *core)
     if (!changes->is_due) return core->indexer;
     if (changes->is_opened) changes->opened_index = store_last_index(core->shard->store);
     if (core->indexer == NULL && (first_definition(core->shard->store, &cursor) != NULL ||
-                                  (changes->is_opened && checkpoint_has_files(core->shard->disk))))
+                                  (changes->is_opened && changes->has_checkpoints)))
         core->indexer = create(core);
     struct indexer *indexer = core->indexer;
     if (indexer != NULL) {

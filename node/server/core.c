@@ -417,8 +417,10 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     scripts_tick(core);
     eviction_tick(core->shard);
     indexer_tick(core);
-    cluster_version_tick(core->shard);
-    peering_record_version(core);
+    if (!core_reopening(core)) { /* Both draw conclusions from an empty store. */
+        cluster_version_tick(core->shard);
+        peering_record_version(core);
+    }
     core_access_tick(core);
     core_tick_links(core);
     commandstats_tick(core);
@@ -445,6 +447,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     cache_warming_tick(core->shard);
     vitals_tick(core);
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
+    if (core_reopening(core)) return; /* The loading thread accounts for the memory. */
     if (memory_tick(core->shard, now_ms, message) != OK) fail(core, ERR_TOO_BIG, message);
 }
 
@@ -653,7 +656,7 @@ void core_stop(struct core *core, uint64_t now_ms)
     core->is_leaving = core_state_of(core)->is_held = false;
     if (core->stage == CORE_LEFT) core->stage = CORE_STOPPED;
     if (core->stage != CORE_RUNNING) return;
-    if (core->shard->store != NULL) peering_record_version(core);
+    if (core->shard->store != NULL && !core_reopening(core)) peering_record_version(core);
     begin_stop(core);
     vitals_announce_shutdown(core);
     logger_write(core, CONFIG_INFO, "stopping", "stopping");
@@ -719,6 +722,11 @@ bool core_refused(const struct core *core)
 bool core_repairing(const struct core *core)
 {
     return is_repairing(core);
+}
+
+bool core_reopening(const struct core *core)
+{
+    return reopen_is_active(&core->integrity->reopen);
 }
 
 struct core_tls *core_tls_of(struct core *core)
@@ -787,7 +795,7 @@ void core_check(const struct core *core)
     uint64_t unread = 0;
     uint64_t queued = 0;
     if (core->failed != 0 || core->shard->store == NULL) return;
-    shard_check(core->shard);
+    if (!core_reopening(core)) shard_check(core->shard);
     follow_check(core);
     twopc_check(core);
     poison_check(core);

@@ -141,6 +141,8 @@ bool core_quarantined(const struct core *core);
 bool core_refused(const struct core *core);
 /* It has no store and no replica yet: its log is being rebuilt from the records of the others. */
 bool core_repairing(const struct core *core);
+/* Its store is a placeholder (node/replication/repair/reopen.h). */
+bool core_reopening(const struct core *core);
 /* How many client connections the machine has room for; more than that are refused whatever max-connections says. */
 void core_set_room(struct core *core, uint64_t connections);
 /* The options that may change while the node runs become those of @fresh, except as in global_options_reload(). */

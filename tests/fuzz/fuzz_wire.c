@@ -23,6 +23,7 @@
 #include "raft/handshake.h"
 #include "raft/link.h"
 #include "raft/replica_inner.h"
+#include "raft/replica_suspend.h"
 #include "storage/manifest.h"
 #include "tests/sim/sim_disk.h"
 
@@ -158,6 +159,7 @@ static void turn(struct target *target, uint64_t ms)
     } else {
         /* ERR_CORRUPT: a command that no honest leader makes; the node stops serving. */
         CHECK(err == ERR_AGAIN || err == ERR_CORRUPT);
+        if (replica_has_snapshot(target->replica)) (void)store_install_finish(target->store);
         close_state(target);
         if (err == ERR_CORRUPT) {
             peers_close(&target->peers);

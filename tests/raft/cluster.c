@@ -1,5 +1,6 @@
 #include "tests/raft/cluster.h"
 
+#include "raft/replica_suspend.h"
 #include "storage/store_ballot.h"
 
 static uint64_t boot_ms(void *context)
@@ -358,6 +359,8 @@ void cluster_turn(struct cluster *cluster, uint32_t place)
     sim_disk_turn(&node->disk, cluster->now);
     const enum err err = replica_turn(node->replica, cluster->now);
     if (err == ERR_AGAIN) {
+        if (replica_has_snapshot(node->replica))
+            replica_count_install(node->replica, store_install_finish(node->store));
         const struct replica_stats stats = replica_stats(node->replica);
         cluster->installs += stats.snapshots_installed;
         node_close(node);

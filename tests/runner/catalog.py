@@ -52,7 +52,7 @@ PARTS = {
 
 # The first pattern that matches a program's step gives its part. The step of tests/cluster/test_kill.py is cluster-kill.
 PROGRAM_PARTS = {
-    "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|resync|ship|network|input"
+    "cluster.faults": "cluster-(kill|pause|restart|partition|disk.*|damage|differ|copy|clock|catchup|resync|reopen|ship|network|input"
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy|crashes|health)",
     "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|moved_or_copied|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|kvctl_commands|plans|standby_status|doctor_protection|metrics|readiness|page_login)",

@@ -1,6 +1,6 @@
 #include "tests/sim/check_durable.h"
 
-#include "raft/replica.h"
+#include "raft/replica_suspend.h"
 #include "storage/store_inner.h"
 #include "tests/sim/sim.h"
 
@@ -19,7 +19,8 @@ void check_durable_note(struct sim_node *node)
     const struct replica *replica = core_replica(node->core);
     const struct ballot sent = {.term = durable->sent_term, .voted_for = durable->sent_vote};
     durable->sent_term = durable->sent_vote = 0;
-    if (core_repairing(node->core)) return; /* What it promised before still stands. */
+    /* What it promised before still stands. */
+    if (core_repairing(node->core) || core_reopening(node->core)) return;
     durable->has_promises = false;
     if (store == NULL || replica == NULL) return;
     durable->has_promises = true;
@@ -33,6 +34,9 @@ void check_durable_note(struct sim_node *node)
         durable->voted_for = is_sent_newer ? sent.voted_for : saved->voted_for;
     }
     durable->persisted = store_persisted_index(store);
+    /* The snapshot that it is about to commit replaces what is not committed. */
+    if (replica_has_snapshot(replica) && replica_committed(replica) < durable->persisted)
+        durable->persisted = replica_committed(replica);
     durable->persisted_term = store_term_at(store, durable->persisted);
 }
 

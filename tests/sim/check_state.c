@@ -50,6 +50,7 @@ static uint32_t compare_shard(struct sim *sim, const struct sim_shard *shard)
         struct sim_node *node = sim_core(sim, shard->id, i);
         if (node->shard != shard) continue;
         if (node->core == NULL || core_store(node->core) == NULL || node->has_stranger) continue;
+        if (core_reopening(node->core)) continue;
         const uint64_t applied = store_applied_index(core_store(node->core));
         if (first != NULL && applied != store_applied_index(core_store(first->core))) continue;
         const uint64_t hash = check_state_hash(sim, node);

@@ -294,6 +294,9 @@ bool sim_start(struct sim *sim, uint32_t id)
     node->seals = 0;
     node->compactions = 0;
     sim->counts.starts++;
+    /* Some reopens outlast an election, so that clients and faults meet them. */
+    if (sim->has_faults)
+        node->disk.call_delay = (sim->options.seed + node->life) % 4 * 150 * SIM_MS;
     (void)sim_disk_turn(&node->disk, sim->now);
     node->config.allow_plaintext = sim->options.encrypted; /* The second node has no key. */
     node->core = core_create(&node->config, &node->disk.disk, &node->net, sim_below(sim, ~0ull));
@@ -395,6 +398,11 @@ static uint64_t check_interval(struct store *store)
 static void check_node(struct sim *sim, struct sim_node *node)
 {
     if (core_store(node->core) == NULL) return;
+    if (core_reopening(node->core)) {
+        if (!node->is_flipped) core_check(node->core);
+        return;
+    }
+    if (node->durable.is_reopened && !node->has_stranger) check_durable_started(sim, node);
     if (node->was_repairing) {
         node->was_repairing = false;
         sim->counts.repairs++;

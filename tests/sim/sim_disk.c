@@ -204,7 +204,8 @@ static void stop_with(struct sim_disk *disk, bool power, const struct change *un
     sim_image_copy(&disk->image, &disk->survivors);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
         struct disk_op *op = disk->lanes[i].first;
-        if (op == NULL || op->kind == DISK_READ || op->kind == DISK_LIST || !prepare(disk, op))
+        if (op == NULL || op->is_call || op->kind == DISK_READ || op->kind == DISK_LIST ||
+            !prepare(disk, op))
             continue;
         const struct change change = change_of_op(disk, op);
         if (change.kind == CHANGE_TRIM && change.file == NULL) continue;
@@ -275,7 +276,8 @@ static void change_count(struct sim_disk *disk, const struct change *change, boo
 /* Every call that would wait for a real device passes here. The stack trace names the caller. */
 static void check_may_block(const struct sim_disk *disk)
 {
-    const bool blocks_event_loop = disk->is_serving && disk->disk.blocking == DISK_BLOCKING_NEVER;
+    const bool blocks_event_loop = disk->is_serving && !disk->is_in_call &&
+                                   disk->disk.blocking == DISK_BLOCKING_NEVER;
     CHECK(!blocks_event_loop);
 }
 
@@ -495,22 +497,6 @@ static void lane_begin(struct sim_disk *disk, struct sim_lane *lane)
     lane->due = disk->now + disk->latency_min + more;
 }
 
-static void do_submit(void *context, struct disk_op *op)
-{
-    struct sim_disk *disk = context;
-    CHECK(op->lane < DISK_LANE_COUNT);
-    struct sim_lane *lane = &disk->lanes[op->lane];
-    op->next = NULL;
-    if (lane->first == NULL) {
-        lane->first = op;
-        lane->last = op;
-        lane_begin(disk, lane);
-        return;
-    }
-    lane->last->next = op;
-    lane->last = op;
-}
-
 static enum err read_op(struct sim_disk *disk, const struct disk_op *op)
 {
     if (op->is_probe) return strcmp(op->name, disk->read_error) == 0 ? ERR_IO : OK;
@@ -537,15 +523,10 @@ static void check_unused(const struct sim_file *file, const struct disk_op *op)
     CHECK(memcmp(file->data + end, file->data + end + 1, size - 1) == 0);
 }
 
-/* Completes the first operation of @lane. */
-static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
+/* Executes @op, unless prepare() has completed it. */
+static void run_op(struct sim_disk *disk, struct disk_op *op, bool is_pending)
 {
-    struct disk_op *op = lane->first;
-    op->elapsed_us = op->sync_us =
-        disk->latency_min; /* Enough to tell a slow disk from the others. */
-    if (op->lane == DISK_LANE_READ) op->elapsed_us += disk->read_delay;
     struct sim_file *made = NULL;
-    const bool is_pending = prepare(disk, op);
     if (is_pending && op->kind == DISK_READ) {
         op->result = read_op(disk, op);
     } else if (is_pending && op->kind == DISK_LIST) {
@@ -554,11 +535,62 @@ static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
         const struct change change = change_of_op(disk, op);
         if (op->kind == DISK_WRITE && op->unused > 0 && !disk->is_spoiled)
             check_unused(change.file, op);
-        op->result = change_run(disk, &change, true, &made);
+        op->result = change_run(disk, &change, !disk->is_in_call, &made);
     }
     if (op->kind == DISK_CREATE) {
         op->file = op->result == OK ? handle_add(disk, made, true) : -1;
     }
+}
+
+static void do_submit(void *context, struct disk_op *op)
+{
+    struct sim_disk *disk = context;
+    CHECK(op->lane < DISK_LANE_COUNT);
+    struct sim_lane *lane = disk->is_in_call ? &disk->call_ops : &disk->lanes[op->lane];
+    op->next = NULL;
+    if (lane->first == NULL) {
+        lane->first = lane->last = op;
+        lane_begin(disk, lane);
+    } else {
+        lane->last->next = op;
+        lane->last = op;
+    }
+}
+
+static bool do_is_idle(void *context)
+{
+    const struct sim_disk *disk = context;
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        if (disk->lanes[i].first != NULL) return false;
+    }
+    return true;
+}
+
+/* Completes what a call has submitted, up to @awaited, or all of it. */
+static void run_call_ops(struct sim_disk *disk, const struct disk_op *awaited)
+{
+    for (bool is_awaited = false; !is_awaited && disk->call_ops.first != NULL;) {
+        struct disk_op *op = disk->call_ops.first;
+        is_awaited = op == awaited;
+        run_op(disk, op, prepare(disk, op));
+        disk->call_ops.first = op->next;
+        op->next = NULL;
+        op->done(op);
+    }
+}
+
+/* Completes the first operation of @lane. */
+static void lane_complete(struct sim_disk *disk, struct sim_lane *lane)
+{
+    struct disk_op *op = lane->first;
+    op->elapsed_us = op->sync_us =
+        disk->latency_min; /* Enough to tell a slow disk from the others. */
+    if (op->lane == DISK_LANE_READ) op->elapsed_us += disk->read_delay;
+    disk->is_in_call = op->is_call;
+    const bool is_pending = prepare(disk, op);
+    run_call_ops(disk, NULL);
+    disk->is_in_call = false;
+    run_op(disk, op, is_pending);
     lane->first = op->next;
     op->next = NULL;
     if (lane->first == NULL) {
@@ -573,6 +605,11 @@ static void do_wait(void *context, struct disk_op *op)
 {
     struct sim_disk *disk = context;
     struct sim_lane *lane = &disk->lanes[op->lane];
+    if (disk->is_in_call) {
+        CHECK(disk->call_ops.first != NULL); /* The event loop's operations are not the call's. */
+        run_call_ops(disk, op);
+        return;
+    }
     const struct disk_op *at = lane->first;
     while (at != NULL && at != op) at = at->next;
     if (at == NULL) return; /* It is complete already. */
@@ -587,6 +624,7 @@ static void do_wait(void *context, struct disk_op *op)
 static uint64_t lane_due(const struct sim_disk *disk, uint32_t number)
 {
     const uint64_t due = disk->lanes[number].due +
+                         (disk->lanes[number].first->is_call ? disk->call_delay : 0) +
                          (number == DISK_LANE_READ ? disk->read_delay : 0);
     if (number == DISK_LANE_LOG && disk->log_goes_on) return due;
     return due > disk->stalled_until ? due : disk->stalled_until;
@@ -668,6 +706,7 @@ void sim_disk_init(struct sim_disk *disk, uint64_t seed)
                                .space = do_space,
                                .cpu_count = 1 + (uint32_t)(seed % 4),
                                .submit = do_submit,
+                               .is_idle = do_is_idle,
                                .wait = do_wait};
 }
 

@@ -59,6 +59,8 @@ struct sim_disk {
     uint32_t handle_count;
     uint32_t handle_capacity;
     struct sim_lane lanes[DISK_LANE_COUNT];
+    bool is_in_call;          /* The function of storage/disk_call.h is running. */
+    struct sim_lane call_ops; /* What that has submitted. */
     bool is_spoiled; /* A test has changed bytes: what the program believes of them may be wrong. */
     uint64_t now;    /* of the last sim_disk_turn(), in whatever unit the caller counts */
 
@@ -71,6 +73,7 @@ struct sim_disk {
     uint64_t stalled_until; /* no submitted operation completes before */
     bool log_goes_on;       /* the stall is not one of the log's lane */
     uint64_t read_delay; /* added to each operation in the lane of reads, also to the pending one */
+    uint64_t call_delay; /* likewise, added to each call (storage/disk_call.h) */
     uint32_t cold_percent; /* reads of cached bytes that find them not cached; 0 from the start */
     char read_error[SIM_DISK_NAME_MAX + 1]; /* reads of this file give ERR_IO; empty: none */
     uint64_t read_error_start;              /* but only those that touch bytes from here on, */

@@ -9,6 +9,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "tests/sim/check_majority.h"
 #include "tests/sim/check_member.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_handoff.h"
@@ -351,6 +352,10 @@ static void do_log(void *context, const struct net_line *line)
     sim_lives_event(node, line->event, line->text);
     if (strstr(line->text, "torn tail") != NULL) node->sim->counts.torn_tails++;
     if (strcmp(line->event, "autopilot") == 0) node->sim->counts.autopilot_actions++;
+    if (strcmp(line->event, "state_reopening") == 0) { /* The last look at the old store. */
+        check_durable_note(node);
+        check_majority_turn(node->sim, node);
+    }
     if (strstr(line->text, "state reopened") != NULL) {
         /* An install, or one that was given up: the state begins again at its base, as after a start. */
         node->sim->counts.reopens++;

@@ -24,10 +24,12 @@
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
 #include "node/runtime/sharding.h"
+#include "raft/replica_suspend.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
+#include "storage/store_reopen.h"
 #include "storage/store_resync.h"
 #include "storage/store_disk.h"
 #include "storage/store_space.h"
@@ -58,44 +60,6 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
     };
     return replica_create(&replica_config, shard->store, shard->peers, now_ms, &shard->replica,
                           message);
-}
-
-enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char *message)
-{
-    const struct config *config = shard->config;
-    struct store_startup startup;
-    const struct store_config store_config = {
-        .disk = shard->disk,
-        .folder = "shard-0000",
-        .shard = 0,
-        .cluster_id = shard->storage_id,
-        .node_id = shard->peers->self.node_id,
-        .hash_seed = shard->storage_id,
-        .random_seed = shard_random(shard),
-        .segment_size = config->segment_size,
-        .retention_size = config->retention_size,
-        .compaction_rate = config->compaction_rate,
-        .tail_size = memory_tail_size(config),
-        .reserve_size = config->segment_size * 2 + RESERVE_REST,
-        .scrub_rate = config->scrub_rate,
-        .fault = fault,
-        .startup = &startup,
-    };
-    if (shard->memory.least_size == 0)
-        memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
-    enum err err = ERR_AGAIN;
-    while (err == ERR_AGAIN) {
-        startup = ceiling_begin_load(shard);
-        err = store_open(&store_config, &shard->store, message, 512);
-        err = ceiling_end_load(shard, &startup, err, message);
-    }
-    shard->ownership_index = UINT64_MAX;
-    if (err != OK) return err;
-    store_set_flush_grace(shard->store, config->flush_grace_ms);
-    cache_limit_tick(shard);
-    /* Compaction may begin before the first tick reports the members. */
-    store_resync_set_members(shard->store, &(uint64_t){RESYNC_UNKNOWN}, 1);
-    return OK;
 }
 
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
@@ -164,20 +128,73 @@ void shard_close(struct shard *shard)
     shard->store = NULL;
 }
 
-COLD void shard_stop(struct shard *shard)
+static void forget_store(struct shard *shard)
 {
-    /* Their files are about to go. */
     backups_close(shard->core->backups, shard->store);
     forget_leading(shard);
+    fetches_void(&shard->fetches);
+    drop_caches(shard);
+}
+
+COLD struct store *shard_suspend(struct shard *shard)
+{
+    struct store *store = shard->store;
+    forget_store(shard);
+    shard->store = store_detach(store);
+    replica_suspend(shard->replica, shard->store);
+    return store;
+}
+
+static void drop_placeholder(struct shard *shard)
+{
+    CHECK(store_is_placeholder(shard->store));
+    forget_store(shard);
     shard->past = shard_stats(shard);
     shard->no_room_count = 0;
     shard->clock = *replica_clock(shard->replica);
     replica_destroy(shard->replica);
     shard->replica = NULL;
     store_close(shard->store);
-    shard->store = NULL;
-    fetches_void(&shard->fetches);
-    drop_caches(shard);
+}
+
+void shard_begin_load(struct shard *shard, struct shard_load *load)
+{
+    const struct config *config = shard->config;
+    load->config = (struct store_config){
+        .disk = shard->disk,
+        .folder = "shard-0000",
+        .shard = 0,
+        .cluster_id = shard->storage_id,
+        .node_id = shard->peers->self.node_id,
+        .hash_seed = shard->storage_id,
+        .random_seed = shard_random(shard),
+        .segment_size = config->segment_size,
+        .retention_size = config->retention_size,
+        .compaction_rate = config->compaction_rate,
+        .tail_size = memory_tail_size(config),
+        .reserve_size = config->segment_size * 2 + RESERVE_REST,
+        .scrub_rate = config->scrub_rate,
+        .fault = &load->fault,
+        .startup = &load->startup,
+    };
+    if (shard->memory.least_size == 0)
+        memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
+    load->startup = ceiling_begin_load(shard);
+}
+
+enum err shard_end_load(struct shard *shard, struct shard_load *load, enum err err, char *message)
+{
+    const struct config *config = shard->config;
+    if (err == OK && shard->store != NULL) drop_placeholder(shard);
+    if (err == OK) shard->store = load->store;
+    err = ceiling_end_load(shard, &load->startup, err, message);
+    shard->ownership_index = UINT64_MAX;
+    if (err != OK) return err;
+    store_set_flush_grace(shard->store, config->flush_grace_ms);
+    cache_limit_tick(shard);
+    /* Compaction may begin before the first tick reports the members. */
+    store_resync_set_members(shard->store, &(uint64_t){RESYNC_UNKNOWN}, 1);
+    return OK;
 }
 
 /* Updates shard.now. Until a leader's clock has been received, the shard uses the local wall clock. */

@@ -6,16 +6,27 @@
 #define KV_ENGINE_RUN_SHARD_RUN_H
 
 #include "node/engine/shard.h"
+#include "storage/store_memory.h"
 
-/* The store as it is on the disk; @fault as in store_config. */
-enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char *message);
+/* The arguments and results of one store_open(), which may run on another thread. */
+struct shard_load {
+    struct store_config config;
+    struct store_startup startup;
+    struct damage_fault fault;
+    struct store *store;
+};
+
+void shard_begin_load(struct shard *shard, struct shard_load *load);
+/* Takes the store if store_open() has returned @err OK. It replaces a placeholder, and the suspended replica is
+ * destroyed. ERR_AGAIN: memory was freed for another attempt. */
+enum err shard_end_load(struct shard *shard, struct shard_load *load, enum err err, char *message);
 /* The first entry of a log: who the members are. */
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
                          char *message);
 /* Starts the replica of the store. @has_lost: of what it may have acknowledged something is gone. */
 enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *message);
-/* Closes both, to be opened and started again. */
-void shard_stop(struct shard *shard);
+/* Suspends the replica, which has ended, and gives its store. A placeholder takes that one's place. */
+struct store *shard_suspend(struct shard *shard);
 void shard_close(struct shard *shard);
 /* The beginning of a turn, when the replica had its own: who leads, what time it is. */
 void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);

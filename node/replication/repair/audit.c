@@ -430,6 +430,7 @@ enum err audit_receive(struct shard *shard, const struct wire_frame *frame, uint
 {
     const struct peer *peer = peers_find(shard->peers, frame->from);
     if (peer == NULL) return ERR_CORRUPT;
+    if (reopen_is_active(&shard->integrity->reopen)) return OK; /* The leader asks again. */
     if (frame->type == WIRE_CHECK_ASK) return receive_ask(shard, peer, frame->body, now_ms);
     return receive_tell(shard, frame->from, frame->body);
 }

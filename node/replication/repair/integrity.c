@@ -5,8 +5,9 @@
 #include "node/engine/run/shard_run.h"
 #include "node/engine/shard.h"
 #include "node/replication/membership/follow.h"
+#include "node/replication/peering.h"
+#include "node/runtime/context.h"
 #include "node/runtime/logger.h"
-#include "storage/disk_blocking.h"
 
 #define REREAD_MS 60000u /* minimum interval between reopens for an unreadable log */
 
@@ -49,26 +50,31 @@ enum err integrity_open(struct shard *shard, const struct replica_member *member
 
 void integrity_close(struct shard *shard)
 {
-    file_sweep_close(&shard->integrity->loss.sweep);
+    reopen_cancel(shard);
+    loss_close(shard);
     shard_close(shard);
     repair_values_close(&shard->integrity->values);
     repair_records_close(&shard->integrity->records);
 }
 
-/* Restarts from the state on disk, after a snapshot was installed or its source was lost. */
-static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
+/* Runs on the fiber of reopen.h. */
+static enum err replace_store(struct shard *shard, char *message)
 {
-    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_STARTUP);
+    audit_void(&shard->integrity->audit);
+    reopen_close_store(shard);
+    repair_values_void(&shard->integrity->values);
     if (replica_stats(shard->replica).snapshots_abandoned > 0) {
         logger_write(shard->core, CONFIG_WARN, "snapshot_aborted",
                      "the transfer of a snapshot to this node was aborted, and will be retried: if "
                      "this repeats, check the network, and the disk space here and on the leader");
     }
-    shard_stop(shard);
-    audit_void(&shard->integrity->audit);
-    repair_values_void(&shard->integrity->values);
-    enum err err = loss_open_store(shard, true, message);
-    if (err != OK) return err;
+    return loss_open_store(shard, true, message);
+}
+
+static enum err advance_reopen(struct shard *shard, uint64_t now_ms, char *message)
+{
+    enum err err = reopen_turn(shard, message);
+    if (err != OK) return err == ERR_AGAIN ? OK : err;
     message[0] = 0;
     err = start(shard, now_ms, message);
     if (err != OK) return err;
@@ -78,7 +84,7 @@ static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
     return OK;
 }
 
-/* Handles a replica that has failed with @err. */
+/* Handles a replica that has failed with @err, or is suspended. */
 static COLD enum err recover(struct shard *shard, enum err err, uint64_t now_ms, char *message)
 {
     struct loss *loss = &shard->integrity->loss;
@@ -92,7 +98,13 @@ static COLD enum err recover(struct shard *shard, enum err err, uint64_t now_ms,
                      err_name(err));
         err = ERR_AGAIN;
     }
-    if (err == ERR_AGAIN) err = reopen(shard, now_ms, message);
+    if (err == ERR_AGAIN && !reopen_is_active(&shard->integrity->reopen)) {
+        logger_write(shard->core, CONFIG_INFO, "state_reopening",
+                     "reloading the state from the disk; this replica is not ready until then");
+        peering_prepare_handshake(shard->core); /* The placeholder has no log to speak for. */
+        reopen_begin(shard, replace_store);
+    }
+    if (err == ERR_AGAIN) err = advance_reopen(shard, now_ms, message);
     if (err != OK && message[0] == 0) shard_explain(shard, err, message);
     return err;
 }
@@ -106,6 +118,7 @@ enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message)
 
 void integrity_turn(struct shard *shard, uint64_t now_ms)
 {
+    if (reopen_is_active(&shard->integrity->reopen)) return;
     shard_log(shard, now_ms);
     loss_turn(shard, now_ms);
     audit_turn(shard, now_ms);
@@ -115,6 +128,7 @@ void integrity_turn(struct shard *shard, uint64_t now_ms)
 
 uint64_t integrity_deadline(const struct shard *shard)
 {
+    if (reopen_is_active(&shard->integrity->reopen)) return UINT64_MAX;
     uint64_t deadline = loss_deadline(shard);
     const uint64_t audit = audit_deadline(shard);
     if (audit < deadline) deadline = audit;

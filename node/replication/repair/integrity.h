@@ -8,6 +8,7 @@
 
 #include "node/replication/repair/audit.h"
 #include "node/replication/repair/loss.h"
+#include "node/replication/repair/reopen.h"
 #include "node/replication/repair/repair_records.h"
 #include "node/replication/repair/repair_values.h"
 
@@ -18,6 +19,7 @@ struct integrity {
     struct repair_records records;
     struct audit audit;
     struct repair_values values;
+    struct reopen reopen;
 };
 
 /* Opens the store, bootstraps it if it is empty, and starts the replica. With @is_begun an empty store is
@@ -26,8 +28,8 @@ struct integrity {
 enum err integrity_open(struct shard *shard, const struct replica_member *members, uint32_t count,
                         bool is_begun, uint64_t now_ms, char *message);
 void integrity_close(struct shard *shard);
-/* Runs one replica step: I/O completions, timers and applying entries. Reopens the state if the disk holds a
- * different state or the log cannot be read. */
+/* Runs one replica step: I/O completions, timers and applying entries. Reopens the store (reopen.h) after a
+ * snapshot transfer, or if the log cannot be read. */
 enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message);
 /* Advances local repairs and repairs for peers. Call at the end of an event loop iteration. */
 void integrity_turn(struct shard *shard, uint64_t now_ms);

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/engine/run/shard_run.h"
 #include "node/engine/shard.h"
 #include "node/replication/peering.h"
 #include "node/replication/ping.h"
@@ -13,7 +12,6 @@
 #include "raft/replica.h"
 #include "storage/ballot.h"
 #include "storage/base/check.h"
-#include "storage/disk_blocking.h"
 
 #define FOLDER "shard-0000"
 #define PRESENT_RETRY_MS 5000u
@@ -50,61 +48,100 @@ enum err loss_load(struct shard *shard, char *message)
     return err;
 }
 
-/* Without its vote a node could vote twice in one term, whatever else is restored. */
-static bool vote_is_sound(struct shard *shard)
+/* The argument of the calls that block (reopen.h). They work on a copy, since the event loop reads the original. */
+struct files {
+    struct disk *disk;
+    uint64_t storage_id, node_id;
+    struct quarantine quarantine;
+};
+
+static enum err call(struct shard *shard, enum err (*function)(void *argument))
 {
+    struct quarantine *quarantine = &shard->integrity->loss.quarantine;
+    struct files files = {shard->disk, shard->storage_id, shard->peers->self.node_id, *quarantine};
+    const enum err err = reopen_call(shard, function, &files);
+    *quarantine = files.quarantine;
+    return err;
+}
+
+/* Without its vote a node could vote twice in one term, whatever else is restored. */
+static enum err check_vote(void *argument)
+{
+    const struct files *files = argument;
     struct ballot_file ballot;
     struct buf unheard = {0};
-    const enum err err = ballot_open(&ballot, shard->disk, FOLDER, shard->storage_id,
-                                     shard->peers->self.node_id, &unheard);
+    const enum err err = ballot_open(&ballot, files->disk, FOLDER, files->storage_id,
+                                     files->node_id, &unheard);
     const bool is_sound = err == OK && ballot.ballot.term > 0;
     if (err == OK) ballot_close(&ballot);
     buf_close(&unheard);
-    return is_sound;
+    return is_sound ? OK : ERR_CORRUPT;
 }
 
-static enum err save(struct shard *shard)
+static enum err save(void *argument)
 {
-    return quarantine_save(&shard->integrity->loss.quarantine, shard->disk, FOLDER,
-                           shard->storage_id, shard->peers->self.node_id);
+    struct files *files = argument;
+    struct quarantine *quarantine = &files->quarantine;
+    const enum err err = quarantine->aside == 0 ? quarantine_choose(quarantine, files->disk, FOLDER)
+                                                : OK;
+    if (err != OK) return err;
+    return quarantine_save(quarantine, files->disk, FOLDER, files->storage_id, files->node_id);
 }
 
 /* Sets everything but the vote aside; goes on where a crash interrupted it. */
-static enum err make_empty(struct shard *shard)
+static enum err make_empty(void *argument)
 {
-    struct quarantine *quarantine = &shard->integrity->loss.quarantine;
-    enum err err = quarantine_empty(quarantine, shard->disk, FOLDER);
+    struct files *files = argument;
+    const enum err err = quarantine_empty(&files->quarantine, files->disk, FOLDER);
     if (err != OK) return err;
-    quarantine->stage = QUARANTINE_REFILLING;
-    return save(shard);
+    files->quarantine.stage = QUARANTINE_REFILLING;
+    return save(files);
 }
 
-/* Notes the loss on the disk: from here on no crash can make this node forget it. */
-static enum err note(struct shard *shard, const struct damage_fault *fault)
+/* Peers may hear of the quarantine before persist() has run. No file has changed by then, so a crash leaves the node
+ * with all that it had, and it finds the loss again. */
+static void note(struct shard *shard, const struct damage_fault *fault)
 {
     struct loss *loss = &shard->integrity->loss;
     struct quarantine *quarantine = &loss->quarantine;
-    const uint32_t earlier = quarantine->stage != QUARANTINE_NONE ? quarantine->aside : 0;
+    /* A loss in the middle of a quarantine: one folder, or nobody would remove that of the earlier one. */
+    const bool is_shared = quarantine->stage != QUARANTINE_NONE && !shard->config->keep_damaged;
     *quarantine = (struct quarantine){.stage = QUARANTINE_EMPTYING,
                                       .incarnation = shard->peers->self.incarnation,
                                       .since_ms = shard->core->wall_ms,
+                                      .aside = is_shared ? quarantine->aside : 0,
                                       .fault = *fault};
     loss->is_lifted = false;
-    file_sweep_close(&loss->sweep);
-    /* A loss in the middle of a quarantine: one folder, or nobody would remove that of the earlier one. */
-    const bool is_shared = earlier > 0 && !shard->config->keep_damaged;
-    enum err err = OK;
-    if (is_shared) quarantine->aside = earlier;
-    if (!is_shared) err = quarantine_choose(quarantine, shard->disk, FOLDER);
-    if (err == OK) err = save(shard);
+    loss->is_unsaved = true;
     announce(shard);
+}
+
+/* From here on no crash can make this node forget the loss. */
+static enum err persist(struct shard *shard)
+{
+    struct loss *loss = &shard->integrity->loss;
+    const struct damage_fault *fault = &loss->quarantine.fault;
+    loss->is_unsaved = false;
+    file_sweep_close(&loss->sweep);
+    const enum err err = call(shard, save);
     if (err != OK) return err;
     logger_write(shard->core, CONFIG_ERROR, "quarantine",
                  "QUARANTINE: %s: offset %" PRIu64
                  ": %s; this node neither votes nor serves until it has resynced from other "
                  "members; its files are set aside in " FOLDER "/aside-%u",
-                 fault->file, fault->offset, fault->what, quarantine->aside);
+                 fault->file, fault->offset, fault->what, loss->quarantine.aside);
     return OK;
+}
+
+static void check_written(enum err err)
+{
+    if (err != OK) fatal(EXIT_DISK, FOLDER "/QUARANTINE: cannot be written: %s", err_name(err));
+}
+
+void loss_close(struct shard *shard)
+{
+    if (shard->integrity->loss.is_unsaved) check_written(persist(shard));
+    file_sweep_close(&shard->integrity->loss.sweep);
 }
 
 COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
@@ -114,14 +151,13 @@ COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint
 
 COLD void loss_start_over(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
 {
-    DISK_MAY_BLOCK(shard->disk, DISK_BLOCKING_RESYNC);
+    CHECK(!reopen_is_active(&shard->integrity->reopen));
     if (peers_other_voters(shard->peers) == 0) {
         fatal(EXIT_BAD_DATA, "%s: %s; there is no other member to resync from", fault->file,
               fault->what);
     }
-    enum err err = peering_reincarnate(shard->core);
-    if (err == OK) err = note(shard, fault);
-    if (err != OK) fatal(EXIT_DISK, FOLDER "/QUARANTINE: cannot be written: %s", err_name(err));
+    check_written(peering_reincarnate(shard->core));
+    note(shard, fault);
     shard->integrity->loss.transfer_ms = now_ms;
     replica_restart(shard->replica);
 }
@@ -131,12 +167,13 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
     struct loss *loss = &shard->integrity->loss;
     struct damage_fault fault = {0};
     enum err err = OK;
-    if (loss->quarantine.stage == QUARANTINE_EMPTYING) err = make_empty(shard);
-    if (err == OK) err = shard_open_store(shard, &fault, message);
+    if (loss->is_unsaved) check_written(persist(shard));
+    if (loss->quarantine.stage == QUARANTINE_EMPTYING) err = call(shard, make_empty);
+    if (err == OK) err = reopen_load_store(shard, &fault, message);
     const bool is_loss = (err == ERR_CORRUPT || err == ERR_IO) &&
                          (fault.kind == DAMAGE_STATE || fault.kind == DAMAGE_LOG);
     if (!is_loss || !may_quarantine || peers_others(shard->peers) == 0) return err;
-    if (!vote_is_sound(shard)) return err;
+    if (call(shard, check_vote) != OK || shard->integrity->reopen.is_canceled) return err;
     const bool is_start = !loss->is_running && loss->quarantine.stage == QUARANTINE_NONE;
     if (is_start && fault.kind == DAMAGE_LOG &&
         repair_records_begin(shard, &fault, shard->core->now_ms)) {
@@ -147,13 +184,14 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
     if (peers_other_voters(shard->peers) == 0) return err;
     /* A PRESENT that was meant for an earlier quarantine of this incarnation must not end this one. */
     err = loss->is_running ? peering_reincarnate(shard->core) : OK;
-    if (err == OK) err = note(shard, &fault);
-    if (err == OK) err = make_empty(shard);
+    if (err == OK) note(shard, &fault);
+    if (err == OK) err = persist(shard);
+    if (err == OK) err = call(shard, make_empty);
     if (err == ERR_NOSPACE) {
         return err_say(err, message, "%s: %s; a quarantine cannot begin: %s", fault.file,
                        fault.what, err_name(err));
     }
-    if (err == OK) err = shard_open_store(shard, &fault, message);
+    if (err == OK) err = reopen_load_store(shard, &fault, message);
     return err;
 }
 

@@ -23,6 +23,7 @@ struct shard;
 struct loss {
     struct quarantine quarantine; /* stage NONE: none */
     bool is_lifted;               /* over; what was set aside is being removed, the file last */
+    bool is_unsaved;              /* It has begun, and the reopen has yet to write the file. */
     bool is_running;      /* The start is over: what is lost from now on needs a new incarnation. */
     uint64_t reread_ms;   /* no other new start of the state because of damage before */
     uint64_t lost_ms;     /* since when the state could be given up; 0: it cannot, or need not */
@@ -41,11 +42,13 @@ struct loss {
 bool loss_quarantined(const struct shard *shard);
 /* Reads whether a quarantine is under way. Errors of the disk; @message (512 bytes): one line. */
 enum err loss_load(struct shard *shard, char *message);
+/* Blocks until a quarantine that has begun is on the disk. */
+void loss_close(struct shard *shard);
 /* Opens the store; what is damaged beyond doing without it begins a quarantine, if @may_quarantine, unless others may
  * have what the log lacks: ERR_AGAIN, see repair_records.h. Other errors as store_open(). */
 enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message);
 /* This node's state, as it runs, turned out to be wrong: a quarantine begins, under a new incarnation, so that nobody
- * counts on anything that was acknowledged before. The shard is opened again in the next turn. */
+ * counts on anything that was acknowledged before. The next turn begins to reopen the shard. */
 void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms);
 /* Like loss_enter(), but also restarts a quarantine that is under way. */
 void loss_start_over(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms);

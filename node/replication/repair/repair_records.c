@@ -100,7 +100,8 @@ static void answer(struct shard *shard, struct peer *peer, struct repair_request
 {
     const uint64_t first = request->first;
     const uint64_t last = request->last;
-    if (peer_queued(peer) > GIVE_QUEUE_MAX || peer_is_sending_big(peer, WIRE_RECORDS_GIVE)) {
+    if (peer_queued(peer) > GIVE_QUEUE_MAX || peer_is_sending_big(peer, WIRE_RECORDS_GIVE) ||
+        reopen_is_active(&shard->integrity->reopen)) {
         request->first = request->last = 0; /* The peer repeats it. */
         return;
     }

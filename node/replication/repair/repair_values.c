@@ -222,6 +222,7 @@ static bool answer(struct shard *shard)
 
 enum err repair_values_receive(struct shard *shard, const struct wire_frame *frame)
 {
+    if (reopen_is_active(&shard->integrity->reopen)) return OK; /* Requests are repeated. */
     if (frame->type == WIRE_VALUE_WANT) return note(shard, frame->from, frame->body);
     return take(shard, frame->from, frame->body);
 }

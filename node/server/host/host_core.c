@@ -13,6 +13,7 @@
 #include "node/server/host/host_io_threads.h"
 #include "node/server/host/host_process.h"
 #include "storage/base/check.h"
+#include "storage/store_reopen.h"
 
 #define FLUSH_MS 1000u /* for the last replies, after the core has ended */
 #define CLOCKS_TRIES 3u
@@ -48,7 +49,8 @@ static void report_usage(struct host_core *host)
 {
     struct host_usage usage = {.index_size = host->usage.index_size};
     const struct shard *shard = host->core->shard;
-    if (core_store(host->core) != NULL)
+    /* A replica that reopens its store will need that memory again. */
+    if (core_store(host->core) != NULL && !store_is_placeholder(shard->store))
         usage.index_size = memory_index_size(shard) - memory_other_size(shard);
     /* The main thread accounts for the descriptors of core 0. */
     if (host->net.shard != 0)

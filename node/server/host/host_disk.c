@@ -604,8 +604,39 @@ static enum err without_handles(enum err err)
     return ERR_NOSPACE;
 }
 
+/* On the thread of a call (storage/disk_call.h): what that has submitted. NULL outside of one. */
+static _Thread_local struct host_queue *call_ops;
+
+/* Executes and reports those operations up to @awaited, or all of them. */
+static void run_call_ops(struct host_disk *disk, const struct disk_op *awaited)
+{
+    for (struct disk_op *op; (op = host_lanes_dequeue(call_ops)) != NULL;) {
+        WATCHED(disk, "a background operation");
+        const bool is_awaited = op == awaited;
+        op->result = without_handles(run_op(disk, op));
+        op->done(op);
+        if (is_awaited) return;
+    }
+}
+
+/* A call may compute for minutes, so the watchdog times its disk calls one by one. A replica is unavailable meanwhile,
+ * so its I/O is not paced. */
+static enum err run_call(struct host_disk *disk, struct disk_op *op)
+{
+    struct host_queue ops = {0};
+    host_watchdog_set(HOST_LOADING);
+    host_scheduler_adopt_thread(DISK_LANE_BACKGROUND);
+    call_ops = &ops;
+    CHECK(!op->prepare(op));
+    run_call_ops(disk, NULL);
+    call_ops = NULL;
+    host_scheduler_adopt_thread(op->lane);
+    return op->result;
+}
+
 static enum err run_in_lane(void *context, struct disk_op *op)
 {
+    if (op->is_call) return run_call(context, op);
     const char *what = op->kind == DISK_READ ? "a read" : "a background operation";
     if (op->lane == DISK_LANE_LOG)
         what = op->name == NULL ? "a write of the log"
@@ -617,6 +648,11 @@ static enum err run_in_lane(void *context, struct disk_op *op)
 static void disk_submit(void *context, struct disk_op *op)
 {
     struct host_disk *disk = context;
+    if (call_ops != NULL) {
+        host_lanes_enqueue(call_ops, op);
+        return;
+    }
+
     const uint64_t unused = op->lane == DISK_LANE_LOG ? op->unused : 0;
     if (op->kind != DISK_CREATE) CHECK(op->unused == unused);
     host_lanes_submit(&disk->lanes, op);
@@ -629,9 +665,25 @@ static bool disk_is_queued(void *context, const struct disk_op *op)
     return host_lanes_is_queued(&disk->lanes, op);
 }
 
+static bool disk_is_idle(void *context)
+{
+    const struct host_disk *disk = context;
+    return host_lanes_are_idle(&disk->lanes);
+}
+
 static void disk_wait(void *context, struct disk_op *op)
 {
     struct host_disk *disk = context;
+    if (call_ops != NULL) {
+        run_call_ops(disk, op);
+        return;
+    }
+    if (op->is_call) { /* The watchdog times the lane's thread instead. */
+        const enum host_activity before = host_watchdog_set(HOST_IDLE);
+        host_lanes_wait(&disk->lanes, op);
+        host_watchdog_set(before);
+        return;
+    }
     WATCHED(disk, "an operation that blocks the main thread");
     host_lanes_wait(&disk->lanes, op);
 }
@@ -689,6 +741,7 @@ static void init(struct host_disk *disk, const char *path, int folder, int lock)
                 .share = host_parallel,
                 .submit = disk_submit,
                 .is_queued = disk_is_queued,
+                .is_idle = disk_is_idle,
                 .wait = disk_wait,
             },
     };

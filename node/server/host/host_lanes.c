@@ -9,7 +9,7 @@
 #include "storage/base/check.h"
 #include "storage/base/list.h"
 
-static void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
+void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
 {
     op->next = NULL;
     if (queue->first == NULL) {
@@ -20,7 +20,7 @@ static void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op)
     queue->last = op;
 }
 
-static struct disk_op *host_lanes_dequeue(struct host_queue *queue)
+struct disk_op *host_lanes_dequeue(struct host_queue *queue)
 {
     struct disk_op *op = queue->first;
     if (op != NULL) queue->first = op->next;
@@ -124,6 +124,14 @@ void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op)
 bool host_lanes_is_queued(const struct host_lanes *lanes, const struct disk_op *op)
 {
     return host_scheduler_is_queued(&lanes->reader, op);
+}
+
+bool host_lanes_are_idle(const struct host_lanes *lanes)
+{
+    for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
+        if (lanes->list[i].open_count > 0) return false;
+    }
+    return true;
 }
 
 /* Reports the completed operations of @lane. Returns true if @awaited was among them. */

@@ -47,12 +47,16 @@ struct host_lanes {
     struct host_lane list[DISK_LANE_COUNT];
 };
 
+void host_lanes_enqueue(struct host_queue *queue, struct disk_op *op);
+struct disk_op *host_lanes_dequeue(struct host_queue *queue); /* NULL: it is empty. */
+
 /* False: see errno; the process must exit. */
 bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
                       enum err (*run)(void *context, struct disk_op *op), void *context);
-/* Implement submit(), is_queued() and wait() of struct disk. */
+/* Implement submit(), is_queued(), is_idle() and wait() of struct disk. */
 void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op);
 bool host_lanes_is_queued(const struct host_lanes *lanes, const struct disk_op *op);
+bool host_lanes_are_idle(const struct host_lanes *lanes);
 void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op);
 /* True if the main thread sleeps in host_lanes_wait() for an operation of this lane. Thread-safe. */
 bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which);

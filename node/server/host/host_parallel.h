@@ -1,6 +1,6 @@
 /* host_parallel.h - implements disk.share: runs work in parallel on several CPUs.
  *
- * The threads exist for one call. Only startup has this much to compute, and nothing else runs at that time. */
+ * The threads exist for one call. Only the loading of a store has this much to compute. */
 #ifndef KV_SERVER_HOST_HOST_PARALLEL_H
 #define KV_SERVER_HOST_HOST_PARALLEL_H
 
