@@ -341,6 +341,11 @@ static COLD void fail(struct core *core, enum err err, const char *message)
     if (err == ERR_TOO_BIG) core->failed = EXIT_BAD_CONFIG;
 }
 
+static enum err open_repaired(struct shard *shard, char *message)
+{
+    return core_open_shard(shard->core, message);
+}
+
 /* A turn while the log is being repaired: there are only the other nodes. */
 static COLD void turn_repairing(struct core *core, char *message)
 {
@@ -350,10 +355,11 @@ static COLD void turn_repairing(struct core *core, char *message)
         core->stage = CORE_STOPPED;
         return;
     }
-    enum err err = repair_records_turn(core->shard, core->now_ms);
-    if (err == OK) {
+    if (!core_reopening(core) && repair_records_turn(core->shard, core->now_ms) == OK)
+        reopen_begin(core->shard, open_repaired);
+    const enum err err = core_reopening(core) ? reopen_turn(core->shard, message) : ERR_AGAIN;
+    if (err != ERR_AGAIN) {
         core->more = true;
-        err = core_open_shard(core, core->now_ms, message);
         if (err != OK) fail(core, err, message);
         /* They have not heard yet what this node has promised. */
         if (err == OK && !is_repairing(core)) peering_reconnect(core);

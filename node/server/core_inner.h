@@ -120,7 +120,7 @@ static inline struct core_state *core_state_of(const struct core *core)
 }
 
 /* core_lifecycle.c */
-enum err core_open_shard(struct core *core, uint64_t now_ms, char *message);
+enum err core_open_shard(struct core *core, char *message);
 /* core_session.c, core_client.c */
 void core_note_input(struct core *core, struct session *session); /* Its input buffer has grown. */
 bool core_serve_clients(struct core *core); /* executes ready sessions; false: none was */

@@ -134,7 +134,7 @@ static void introduce(struct core *core)
 
 /* Opens what the node holds. While its log is being repaired from the others that is not yet possible, but they may
  * hear of this start: its incarnation is saved in either case. */
-enum err core_open_shard(struct core *core, uint64_t now_ms, char *message)
+enum err core_open_shard(struct core *core, char *message)
 {
     struct replica_member members[PEERS_MAX + 1];
     for (uint32_t i = 0; i < core->identity->member_count; i++) {
@@ -143,7 +143,7 @@ enum err core_open_shard(struct core *core, uint64_t now_ms, char *message)
                                              .is_voter = true};
     }
     enum err err = integrity_open(core->shard, members, core->identity->member_count,
-                                  core->identity->is_begun, now_ms, message);
+                                  core->identity->is_begun, message);
     if (err == ERR_AGAIN) return peering_save(core);
     /* Who joins has no log before the others give it one. */
     const bool is_begun = err == OK && !store_blank(core->shard->store);
@@ -205,7 +205,7 @@ enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *
                                       .storage_id = core->identity->storage_id,
                                       .random = core->seed};
         if (core->shard->id == 0) core->sharding->node_id = core->identity->node_id;
-        err = core_open_shard(core, now_ms, message);
+        err = core_open_shard(core, message);
     }
     if (err == OK) err = control_start(core, message);
     if (err != OK) {

@@ -225,6 +225,7 @@ static void open_damaged(struct target *target)
     CHECK(config.disk->make_folder(config.disk->context, config.folder) == OK);
     sim_disk_put(&target->damaged, "shard-0000/00000001.log", buf_slice(&file));
     CHECK(log_repair_open(&target->shard.integrity->records.log, &config) == OK);
+    target->shard.integrity->records.is_active = true;
     buf_close(&file);
     buf_close(&image);
 }
@@ -233,6 +234,7 @@ static void close_damaged(struct target *target)
 {
     if (!repair_records_active(&target->shard)) return;
     repair_records_close(&target->shard.integrity->records);
+    target->shard.integrity->records.is_active = false;
     sim_disk_close(&target->damaged);
 }
 

@@ -20,12 +20,14 @@ static enum err start(struct shard *shard, uint64_t now_ms, char *message)
 }
 
 enum err integrity_open(struct shard *shard, const struct replica_member *members, uint32_t count,
-                        bool is_begun, uint64_t now_ms, char *message)
+                        bool is_begun, char *message)
 {
     struct integrity *integrity = shard->integrity;
     enum err err = loss_load(shard, message);
     if (err == OK) err = loss_open_store(shard, is_begun, message);
     if (err != OK) return err;
+    integrity->records.is_active = false;
+    const uint64_t now_ms = shard->core->now_ms;
     const bool is_quarantined = loss_quarantined(shard);
     if (is_begun && (is_quarantined ? store_term(shard->store) == 0 : store_blank(shard->store))) {
         (void)snprintf(message, 512,

@@ -26,7 +26,7 @@ struct integrity {
  * ERR_CORRUPT, because the node would forget its votes and acknowledgements. ERR_AGAIN: the log is being repaired
  * (repair_records.h) and there is no store yet. */
 enum err integrity_open(struct shard *shard, const struct replica_member *members, uint32_t count,
-                        bool is_begun, uint64_t now_ms, char *message);
+                        bool is_begun, char *message);
 void integrity_close(struct shard *shard);
 /* Runs one replica step: I/O completions, timers and applying entries. Reopens the store (reopen.h) after a
  * snapshot transfer, or if the log cannot be read. */

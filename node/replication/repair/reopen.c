@@ -104,9 +104,8 @@ enum err reopen_load_store(struct shard *shard, struct damage_fault *fault, char
 {
     const struct reopen *reopen = &shard->integrity->reopen;
     enum err err = ERR_AGAIN;
-    while (err == ERR_AGAIN) {
+    while (err == ERR_AGAIN && !reopen->is_canceled) {
         struct loading loading = {.message = message};
-        if (reopen->is_canceled) return ERR_CLOSED;
         shard_begin_load(shard, &loading.load);
         loading.load.startup.is_canceled = &reopen->is_canceled;
         err = reopen_call(shard, load_store, &loading);
@@ -114,5 +113,5 @@ enum err reopen_load_store(struct shard *shard, struct damage_fault *fault, char
         err = shard_end_load(shard, &loading.load, err, message);
         *fault = loading.load.fault;
     }
-    return err;
+    return reopen->is_canceled ? ERR_CLOSED : err;
 }

@@ -4,7 +4,8 @@
  * rest of the core runs as usual, with a placeholder store (storage/store_reopen.h) and a suspended replica
  * (raft/replica_suspend.h). The old index is freed before the new one is loaded.
  *
- * A start uses the same steps without the fiber, and blocks. */
+ * A start uses the same steps without the fiber, and blocks. After a repair of the log, it loads on the fiber,
+ * without a placeholder. */
 #ifndef KV_REPLICATION_REPAIR_REOPEN_H
 #define KV_REPLICATION_REPAIR_REOPEN_H
 

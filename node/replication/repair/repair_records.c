@@ -42,6 +42,7 @@ bool repair_records_begin(struct shard *shard, const struct damage_fault *fault,
     if (repair->tries == TRIES_MAX || peers_others(shard->peers) == 0) return false;
     repair->tries++;
     if (log_repair_open(&repair->log, &config) != OK) return false;
+    repair->is_active = true;
     repair->fault = *fault;
     repair->rounds = 0;
     repair->unwritten = 0;
@@ -169,7 +170,7 @@ static enum err take(struct shard *shard, const struct wire_frame *frame, uint64
     if (reader.bad || state > REPAIR_PEER_QUARANTINED) return ERR_CORRUPT;
     const struct slice records = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
     const struct peer *peer = peers_find(shard->peers, frame->from);
-    if (peer == NULL || !repair_records_active(shard)) return OK;
+    if (peer == NULL || repair->log == NULL) return OK;
     const uint32_t place = (uint32_t)(peer - shard->peers->list);
     struct repair_peer *one = &repair->peers[place];
     one->state = (enum repair_peer_state)state;
@@ -371,7 +372,9 @@ void repair_records_describe(const struct shard *shard, char *text, uint64_t siz
     const struct repair_records *repair = &shard->integrity->records;
     struct log_repair_spot spot = {0};
     text[0] = 0;
-    if (!repair_records_active(shard) || !log_repair_spot(repair->log, &spot)) return;
+    if (repair->is_active && repair->log == NULL)
+        (void)snprintf(text, size, "repairing: loading the data");
+    if (repair->log == NULL || !log_repair_spot(repair->log, &spot)) return;
     (void)snprintf(text, size,
                    "repairing: %s: offset %" PRIu64 ": %s; for %" PRIu64
                    " s; groups left: %u; the records %" PRIu64 " to %" PRIu64 " are requested%s",

@@ -50,7 +50,8 @@ struct repair_request {
 };
 
 struct repair_records {
-    struct log_repair *log; /* NULL: nothing is being repaired */
+    bool is_active;         /* Until the store is open again. */
+    struct log_repair *log; /* NULL: no records are missing. */
     struct damage_fault fault;
     uint32_t tries;
     uint32_t rounds; /* times that everybody was asked for the group in hand */
@@ -66,11 +67,11 @@ struct repair_records {
     uint64_t given_total;    /* answers with records, to others */
 };
 
-/* The log is being repaired: there is no store and no replica. */
+/* The log is being repaired, or loaded after that: there is no store and no replica. */
 bool repair_records_active(const struct shard *shard);
 static inline bool repair_records_under_way(const struct repair_records *records) /* the same */
 {
-    return records->log != NULL;
+    return records->is_active;
 }
 /* @fault refused the start. True: it can perhaps be repaired, and that has begun. */
 bool repair_records_begin(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms);
@@ -82,7 +83,7 @@ enum err repair_records_receive(struct shard *shard, const struct wire_frame *fr
 void repair_records_tick(struct shard *shard, uint64_t now_ms);
 /* A fragment of a large answer of node @from arrived: it is at work, however long that takes. */
 void repair_records_note_piece(struct shard *shard, uint64_t from, uint64_t now_ms);
-/* Once a turn while it is active. OK: it is over; the start begins anew. ERR_AGAIN: not yet. */
+/* Once a turn while there is a log to repair. OK: it is over; the start begins anew. ERR_AGAIN: not yet. */
 enum err repair_records_turn(struct shard *shard, uint64_t now_ms);
 /* After a start that succeeded: what was kept of the damaged groups goes. */
 void repair_records_clean(struct shard *shard);
