@@ -356,6 +356,7 @@ static COLD enum err receive_install(struct replica *replica, uint64_t from, con
     const enum err room = replica->is_installing
                               ? OK
                               : store_install_fits(replica->store, message->manifest);
+    if (room == ERR_AGAIN) return OK;
     if (room == ERR_NOSPACE || room == ERR_EXISTS) {
         replica->stats.snapshots_refused++;
         replica->stats.install_refusal = room;

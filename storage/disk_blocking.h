@@ -11,8 +11,7 @@
 
 enum disk_blocking {
     DISK_BLOCKING_NEVER,
-    DISK_BLOCKING_STARTUP, /* The replica opens or reopens its store. */
-    DISK_BLOCKING_RESYNC,  /* A snapshot transfer to it, or its quarantine, begins or ends. */
+    DISK_BLOCKING_STARTUP, /* The replica repairs its log before it first serves. */
     DISK_BLOCKING_ORACLE,  /* A check of the simulator reads a file. A node never uses this. */
 };
 

@@ -27,7 +27,11 @@ void disk_call_begin(struct disk_call *call, struct disk *disk, const char *name
                                 .done = disk_call_done,
                                 .owner = call,
                                 .prepare = run};
-    disk->submit(disk->context, &call->op);
+    if (disk->is_idle != NULL) {
+        disk->submit(disk->context, &call->op);
+    } else { /* An offline tool has no event loop. */
+        call->is_pending = run(&call->op);
+    }
 }
 
 void disk_call_wait(struct disk_call *call)

@@ -4,7 +4,7 @@
 
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/disk_blocking.h"
+#include "storage/encrypted_disk.h"
 #include "storage/hint_build.h"
 #include "storage/segment.h"
 #include "storage/table.h"
@@ -77,68 +77,103 @@ static void plan_close(struct install *install)
 
 void install_close(struct install *install)
 {
+    disk_call_wait(&install->make_folder);
     file_sweep_close(&install->sweep);
     arrival_close(&install->arrival);
+    buf_close(&install->kept);
     plan_close(install);
 }
 
-static void file_drop(const struct install *install, uint64_t file_id)
+/* ---- what is in incoming/ ------------------------------------------------------------------------- */
+
+/* It does not block, since it bypasses the encryption, which would read the file's header. */
+static bool file_exists(struct disk *disk, const char *name)
 {
-    char name[NAME_SIZE];
-    incoming_name(name, install->folder, file_id, "log");
-    file_remove(install->disk, name);
-    incoming_name(name, install->folder, file_id, "idx");
-    file_remove(install->disk, name);
+    disk_file file;
+    if (encrypted_disk_is_wrapper(disk)) disk = encrypted_disk_inner(disk);
+    if (disk->open(disk->context, name, false, &file) != OK) return false;
+    disk->close(disk->context, file);
+    return true;
 }
 
-/* Removes from incoming/ what @manifest does not name, or of which nothing was @received. */
-static void incoming_sweep(struct install *install, const struct manifest *manifest,
-                           const uint64_t *received)
+static uint64_t kept_count(const struct install *install)
 {
-    struct disk *disk = install->disk;
-    char folder[NAME_SIZE];
-    struct buf names = {0};
-    incoming_folder(folder, install->folder);
-    if (disk->list(disk->context, folder, &names) != OK) names.size = 0;
-    for (uint64_t at = 0; at < names.size; at += strlen((char *)names.data + at) + 1) {
-        const char *file = (const char *)names.data + at;
-        uint64_t file_id;
-        if (!incoming_id(file, &file_id)) continue;
-        const struct log_file *wanted = manifest_find(manifest, file_id);
-        const bool temporary = file[stem_size(file)] != 0;
-        if (wanted != NULL && !temporary) {
-            if (received[wanted - manifest->files] > 0) continue;
-        }
-        char name[NAME_SIZE];
-        (void)snprintf(name, sizeof name, "%.120s/%.60s", folder, file);
-        file_remove(disk, name);
+    return install->kept.size / sizeof(struct install_file);
+}
+
+static struct install_file *kept_at(const struct install *install, uint64_t at)
+{
+    return (struct install_file *)(void *)install->kept.data + at;
+}
+
+static const struct install_file *find_kept(const struct install *install, uint64_t file_id)
+{
+    for (uint64_t at = 0; at < kept_count(install); at++) {
+        if (kept_at(install, at)->file_id == file_id) return kept_at(install, at);
     }
-    buf_close(&names);
-    install->has_leftovers = false;
+    return NULL;
+}
+
+/* Is @file in incoming/ as a whole? Its hint was written when it had been verified and synced. */
+static bool file_kept(const struct install *install, const struct log_file *file)
+{
+    char name[NAME_SIZE];
+    struct hint_reader reader;
+    const struct hint_segment segment = hint_build_segment(install->cluster_id, file);
+    const struct install_file *kept = find_kept(install, file->file_id);
+    if (kept == NULL || kept->size < file->used) return false;
+    if (hint_reader_begin(&reader, &segment, kept->hint_size,
+                          slice_of(kept->hint_header, HINT_HEADER_SIZE)) != OK)
+        return false;
+
+    /* An operator may have removed it to free space. */
+    incoming_name(name, install->folder, file->file_id, "log");
+    return file_exists(install->disk, name);
+}
+
+/* The lane keeps its order, so a removal never overtakes a later arrival of the same file. */
+static void sweep_strays(struct install *install)
+{
+    struct file_sweep *sweep = &install->sweep;
+    const struct arrival *arrival = &install->arrival;
+    uint64_t file_id = 0;
+    for (const char *name; (name = file_sweep_next(sweep)) != NULL;) {
+        if (!incoming_id(name, &file_id)) continue;
+        const bool is_arriving = arrival->state != ARRIVAL_IDLE &&
+                                 arrival->described.file_id == file_id;
+        if (name[stem_size(name)] != 0 || (!is_arriving && find_kept(install, file_id) == NULL))
+            file_sweep_remove(sweep);
+    }
+    if (sweep->is_active || !install->has_strays) return;
+
+    char folder[NAME_SIZE];
+    incoming_folder(folder, install->folder);
+    file_sweep_begin(sweep, install->disk, folder);
+    install->has_strays = false;
+}
+
+/* Begins to remove the files that @manifest does not name, or that are not completely @received. */
+static void keep_only(struct install *install, const struct manifest *manifest,
+                      const uint64_t *received)
+{
+    uint64_t count = 0;
+    for (uint64_t at = 0; at < kept_count(install); at++) {
+        const struct log_file *file = manifest_find(manifest, kept_at(install, at)->file_id);
+        if (file != NULL && received[file - manifest->files] > file->used)
+            *kept_at(install, count++) = *kept_at(install, at);
+    }
+    install->has_strays |= count < kept_count(install);
+    install->kept.size = count * sizeof(struct install_file);
+    sweep_strays(install);
 }
 
 void install_forget(struct install *install)
 {
-    struct file_sweep *sweep = &install->sweep;
-    if (install->active || !install->has_leftovers) return;
-    if (!sweep->is_active) {
-        char folder[NAME_SIZE];
-        incoming_folder(folder, install->folder);
-        file_sweep_begin(sweep, install->disk, folder);
+    if (!install->active && !install->sweep.is_active) {
+        install->has_strays |= kept_count(install) > 0;
+        install->kept.size = 0;
     }
-
-    uint64_t file_id = 0;
-    for (const char *name; (name = file_sweep_next(sweep)) != NULL;) {
-        if (incoming_id(name, &file_id)) file_sweep_remove(sweep);
-    }
-    install->has_leftovers = sweep->is_active;
-}
-
-void install_abort(struct install *install)
-{
-    if (!install->active) return;
-    install_close(install);
-    install->has_leftovers = true;
+    sweep_strays(install);
 }
 
 /* ---- begin ---------------------------------------------------------------------------------------- */
@@ -151,25 +186,6 @@ static bool file_same(const struct log_file *a, const struct log_file *b)
            hash128_equal(a->seed, b->seed) && hash128_equal(a->chain, b->chain);
 }
 
-/* Is @file in incoming/ as a whole? Its hint was written when it had been verified and synced. */
-static bool file_kept(const struct install *install, const struct log_file *file)
-{
-    struct disk *disk = install->disk;
-    char name[NAME_SIZE];
-    const struct hint_segment segment = hint_build_segment(install->cluster_id, file);
-    struct hint_reader reader;
-    incoming_name(name, install->folder, file->file_id, "idx");
-    if (hint_reader_open(&reader, disk, name, &segment) != OK) return false;
-    hint_reader_close(&reader);
-    disk_file handle;
-    uint64_t size = 0;
-    incoming_name(name, install->folder, file->file_id, "log");
-    if (disk->open(disk->context, name, false, &handle) != OK) return false;
-    const enum err err = disk->size(disk->context, handle, &size);
-    disk->close(disk->context, handle);
-    return err == OK && size >= file->used;
-}
-
 /* The first file of @manifest that is not complete; its count: all are. */
 static uint32_t wanted_first(const struct manifest *manifest, const uint64_t *received, uint32_t i)
 {
@@ -177,25 +193,15 @@ static uint32_t wanted_first(const struct manifest *manifest, const uint64_t *re
     return i;
 }
 
-/* How much of each file of @manifest is here already. Sealed files keep their order in later manifests, so one
- * pass over both finds what they share up to where something was compacted; files behind that are found if
- * they are complete. The file under way goes on if it is the next one again. */
-static uint64_t *received_before(struct install *install, const struct manifest *manifest)
+/* How much of each file of @manifest is here already. The file under way goes on if it is the next one again. */
+static uint64_t *received_before(const struct install *install, const struct manifest *manifest)
 {
-    file_sweep_close(&install->sweep); /* It must not remove a file that is counted here. */
     uint64_t *received = mem_zero(manifest->file_count * sizeof *received);
-    const uint32_t old_count = install->active ? install->manifest.file_count : 0;
-    for (uint32_t i = 0; i < manifest->file_count && i < old_count; i++) {
-        const struct log_file *file = &manifest->files[i];
-        if (!file_same(file, &install->manifest.files[i])) break;
-        if (install->received[i] > file->used) received[i] = file->used + 1;
-    }
     const bool is_arriving = install->arrival.state != ARRIVAL_IDLE;
     const struct log_file *arriving = is_arriving ? &install->arrival.described : NULL;
     for (uint32_t i = 0; i < manifest->file_count; i++) {
         const struct log_file *file = &manifest->files[i];
-        if (is_arriving && file->file_id == arriving->file_id) continue;
-        if (received[i] == 0 && file_kept(install, file)) received[i] = file->used + 1;
+        if (file_kept(install, file)) received[i] = file->used + 1;
     }
     const uint32_t next = wanted_first(manifest, received, 0);
     if (is_arriving && next < manifest->file_count && file_same(&manifest->files[next], arriving)) {
@@ -218,8 +224,10 @@ static enum err space_check(const struct install *install, const struct manifest
     return wanted <= available ? OK : ERR_NOSPACE;
 }
 
-static enum err incoming_make(const struct install *install)
+/* Runs on the disk's thread. A failure shows when the first file is created. */
+static enum err incoming_make(void *argument)
 {
+    const struct install *install = argument;
     struct disk *disk = install->disk;
     char name[NAME_SIZE];
     incoming_folder(name, install->folder);
@@ -229,40 +237,49 @@ static enum err incoming_make(const struct install *install)
 
 enum err install_fits(struct install *install, struct slice bytes)
 {
-    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
+    char folder[NAME_SIZE];
     struct manifest manifest = {0};
     const char *wrong = NULL;
     enum err err = manifest_decode(bytes, &manifest, &wrong);
     if (err != OK) return err;
     uint64_t *received = received_before(install, &manifest);
     err = space_check(install, &manifest, received);
-    if (err == ERR_NOSPACE && !install->active && install->has_leftovers) {
+    if (err == ERR_NOSPACE && !install->active) {
         /* What came of an earlier base, and is no part of this one, may be what takes the room. */
-        incoming_sweep(install, &manifest, received);
-        install->has_leftovers = true;
-        err = space_check(install, &manifest, received);
+        keep_only(install, &manifest, received);
+        if (install->sweep.is_active) err = ERR_AGAIN;
     }
     mem_free(received);
     manifest_close(&manifest);
-    return err == OK ? incoming_make(install) : err;
+    incoming_folder(folder, install->folder);
+    return err == OK && file_exists(install->disk, folder) ? ERR_EXISTS : err;
+}
+
+static void drop_arrival(struct install *install)
+{
+    install->has_strays |= install->arrival.state != ARRIVAL_IDLE;
+    install->is_dropping = false;
+    arrival_close(&install->arrival);
 }
 
 static void state_replace(struct install *install, struct manifest *manifest, uint64_t *received)
 {
     const uint32_t next = wanted_first(manifest, received, 0);
-    if (next == manifest->file_count || received[next] == 0) arrival_close(&install->arrival);
+    if (next == manifest->file_count || received[next] == 0) drop_arrival(install);
     plan_close(install);
     install->manifest = *manifest;
     *manifest = (struct manifest){0};
     install->received = received;
     install->next = next;
     install->active = true;
-    incoming_sweep(install, &install->manifest, install->received);
+    keep_only(install, &install->manifest, install->received);
+    if (!install->make_folder.is_pending)
+        disk_call_begin(&install->make_folder, install->disk, install->folder, incoming_make,
+                        install);
 }
 
 enum err install_begin(struct install *install, struct slice bytes, uint64_t above_index)
 {
-    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
     struct manifest manifest = {0};
     uint64_t *received = NULL;
     const char *wrong = NULL;
@@ -278,8 +295,6 @@ enum err install_begin(struct install *install, struct slice bytes, uint64_t abo
     if (!manifest_unique(&manifest, true)) goto cleanup;
     received = received_before(install, &manifest);
     err = space_check(install, &manifest, received);
-    if (err != OK) goto cleanup;
-    err = incoming_make(install);
     if (err != OK) goto cleanup;
     state_replace(install, &manifest, received);
     return OK;
@@ -312,7 +327,7 @@ bool install_want(const struct install *install, uint64_t *file_id, uint64_t *of
 
 bool install_busy(const struct install *install)
 {
-    return install->arrival.is_whole;
+    return install->arrival.is_whole || install->is_dropping;
 }
 
 bool install_full(const struct install *install)
@@ -358,11 +373,11 @@ static void file_begin(struct install *install, uint32_t i)
 /* The file under way is worth nothing. */
 static void file_give_up(struct install *install)
 {
-    DISK_MAY_BLOCK(install->disk, DISK_BLOCKING_RESYNC);
-    const uint64_t file_id = install->arrival.described.file_id;
-    arrival_close(&install->arrival);
     install->received[install->next] = 0;
-    file_drop(install, file_id);
+    install->is_dropping = true;
+    if (install->arrival.is_pending) return;
+    drop_arrival(install);
+    sweep_strays(install);
 }
 
 enum err install_chunk(struct install *install, uint64_t file_id, uint64_t offset,
@@ -393,6 +408,12 @@ static enum err settle(struct install *install, enum err err)
         return err == ERR_NOSPACE ? ERR_NOSPACE : ERR_IO;
     }
     if (install->arrival.state != ARRIVAL_DONE) return OK;
+    const struct arrival *arrival = &install->arrival;
+    struct install_file kept = {.file_id = arrival->described.file_id,
+                                .size = arrival->described.used,
+                                .hint_size = arrival->build.hint.bytes.size};
+    memcpy(kept.hint_header, arrival->build.hint.bytes.data, sizeof kept.hint_header);
+    buf_append(&install->kept, &kept, sizeof kept);
     arrival_close(&install->arrival);
     install->received[install->next]++;
     return OK;
@@ -400,12 +421,18 @@ static enum err settle(struct install *install, enum err err)
 
 enum err install_turn(struct install *install)
 {
-    return settle(install, arrival_turn(&install->arrival));
+    if (!install->is_dropping) return settle(install, arrival_turn(&install->arrival));
+    file_give_up(install);
+    return OK;
 }
 
 enum err install_wait(struct install *install)
 {
-    return settle(install, arrival_wait(&install->arrival));
+    if (install->is_dropping) drop_arrival(install);
+    const enum err err = settle(install, arrival_wait(&install->arrival));
+    for (sweep_strays(install); install->sweep.is_active; sweep_strays(install))
+        install->disk->wait(install->disk->context, &install->sweep.op);
+    return err;
 }
 
 /* ---- commit --------------------------------------------------------------------------------------- */
@@ -429,14 +456,6 @@ enum err install_commit(struct install *install, uint64_t number, const uint32_t
 }
 
 /* ---- start ---------------------------------------------------------------------------------------- */
-
-static bool file_exists(struct disk *disk, const char *name)
-{
-    disk_file file;
-    if (disk->open(disk->context, name, false, &file) != OK) return false;
-    disk->close(disk->context, file);
-    return true;
-}
 
 enum err install_settle(struct install *install, const struct manifest *manifest)
 {
@@ -505,6 +524,44 @@ static bool obsolete(const struct manifest *manifest, const struct buf *names, c
     return number < highest || !is_listed(names, owner + 1);
 }
 
+/* Reads the size of a file in incoming/, and its first @head_size bytes. */
+static bool probe(const struct install *install, uint64_t file_id, const char *kind, uint64_t *size,
+                  uint8_t *head, uint64_t head_size)
+{
+    struct disk *disk = install->disk;
+    char name[NAME_SIZE];
+    disk_file file;
+    incoming_name(name, install->folder, file_id, kind);
+    if (disk->open(disk->context, name, false, &file) != OK) return false;
+    enum err err = disk->size(disk->context, file, size);
+    if (err == OK && head_size > 0) err = disk->read(disk->context, file, 0, head, head_size);
+    disk->close(disk->context, file);
+    return err == OK;
+}
+
+static void list_incoming(struct install *install)
+{
+    struct disk *disk = install->disk;
+    char folder[NAME_SIZE];
+    struct buf names = {0};
+    uint64_t count = 0;
+    incoming_folder(folder, install->folder);
+    if (disk->list(disk->context, folder, &names) != OK) names.size = 0;
+    for (uint64_t at = 0; at < names.size; at += strlen((char *)names.data + at) + 1) {
+        const char *name = (const char *)names.data + at;
+        struct install_file file = {0};
+        if (!incoming_id(name, &file.file_id)) continue;
+        count++;
+        if (strcmp(name + 16, ".idx") == 0 &&
+            probe(install, file.file_id, "idx", &file.hint_size, file.hint_header,
+                  sizeof file.hint_header) &&
+            probe(install, file.file_id, "log", &file.size, NULL, 0))
+            buf_append(&install->kept, &file, sizeof file);
+    }
+    install->has_strays = count > 2 * kept_count(install);
+    buf_close(&names);
+}
+
 void install_clean(struct install *install, const struct manifest *manifest)
 {
     struct disk *disk = install->disk;
@@ -518,5 +575,5 @@ void install_clean(struct install *install, const struct manifest *manifest)
         file_remove(disk, name);
     }
     buf_close(&names);
-    install->has_leftovers = true; /* perhaps: looking is left to who wants to know */
+    list_incoming(install);
 }

@@ -5,7 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
-#include "storage/disk_blocking.h"
+#include "storage/encrypted_disk.h"
 
 #define QUARANTINE_MAGIC UINT64_C(0x314e415241555156) /* "VQUARAN1" */
 #define QUARANTINE_VERSION 1u
@@ -183,9 +183,10 @@ bool quarantine_discard(const struct quarantine *quarantine, struct disk *disk, 
     return !sweep->is_active;
 }
 
-enum err quarantine_lift(struct quarantine *quarantine, struct disk *disk, const char *folder)
+enum err quarantine_lift(struct disk *disk, const char *folder)
 {
-    DISK_MAY_BLOCK(disk, DISK_BLOCKING_RESYNC);
+    /* The wrapper's rename() belongs to the event loop, and no file is left for it to track. */
+    if (encrypted_disk_is_wrapper(disk)) disk = encrypted_disk_inner(disk);
     char name[NAME_SIZE];
     file_name(name, folder);
     /* A removal is not durable, a rename is: a note that a power cut brings back takes a voter away. */
@@ -193,7 +194,5 @@ enum err quarantine_lift(struct quarantine *quarantine, struct disk *disk, const
     (void)snprintf(gone, sizeof gone, "%s/QUARANTINE.tmp", folder);
     enum err err = disk->rename(disk->context, name, gone);
     if (err == OK || err == ERR_NOSPACE) err = disk->remove(disk->context, err == OK ? gone : name);
-    if (err != OK && err != ERR_NOT_FOUND) return err;
-    *quarantine = (struct quarantine){0};
-    return OK;
+    return err == ERR_NOT_FOUND ? OK : err;
 }

@@ -56,8 +56,8 @@ enum err quarantine_empty(const struct quarantine *quarantine, struct disk *disk
 /* Begins to remove the next file that was set aside. Repeat it with the same @sweep until it returns true. */
 bool quarantine_discard(const struct quarantine *quarantine, struct disk *disk, const char *folder,
                         struct file_sweep *sweep);
-/* The end: removes the file. */
-enum err quarantine_lift(struct quarantine *quarantine, struct disk *disk, const char *folder);
+/* The end: removes the file. It may run as a call (disk_call.h) for that file, beside a running store. */
+enum err quarantine_lift(struct disk *disk, const char *folder);
 
 void quarantine_encode(const struct quarantine *quarantine, uint64_t cluster_id, uint64_t node_id,
                        struct buf *out);

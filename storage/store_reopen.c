@@ -63,9 +63,14 @@ bool store_is_placeholder(const struct store *store)
     return store->is_placeholder;
 }
 
-COLD bool store_drain(struct store *store)
+COLD bool store_drain(struct store *store, struct store *placeholder, bool is_closing)
 {
     struct disk *disk = store->config.disk;
+    /* No frame may leave before the ballot is durable, and the node asks the placeholder. */
+    placeholder->ballot.is_saving = store->ballot.is_saving && !is_closing;
+    placeholder->ballot.saved = store->ballot.saved;
+    if (is_closing) return true;
+
     if (!disk->is_idle(disk->context)) return false;
     encrypted_disk_rewrite_stop(disk);
     log_drain(&store->log);

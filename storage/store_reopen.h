@@ -12,7 +12,8 @@
 struct store *store_detach(struct store *store);
 bool store_is_placeholder(const struct store *store);
 /* Completes the operations of a detached @store without blocking. Call it in each iteration until it returns true.
- * The disk is then idle, and another thread may call store_install_finish() and store_close(). */
-bool store_drain(struct store *store);
+ * The disk is then idle, and another thread may call store_install_finish() and store_close(). If @is_closing, it
+ * returns true at once, and the caller blocks in those functions itself. */
+bool store_drain(struct store *store, struct store *placeholder, bool is_closing);
 
 #endif

@@ -143,8 +143,3 @@ enum err store_install_finish(struct store *store)
     store->is_replaced = true;
     return OK;
 }
-
-void store_install_abort(struct store *store)
-{
-    install_abort(&store->install);
-}

@@ -40,12 +40,12 @@ void store_piece_close(struct store_piece *piece);
 
 /* Receiving a base. The old state stays on disk and in memory until finish. One at a time; begin again
  * goes on: files that were received and that the new manifest names too are not wanted again, not even
- * after an abort or a restart; others are dropped.
+ * after a reopen; others are dropped. They stay until the next begin, or until this replica seals by itself.
  *   ERR_CORRUPT ERR_FOREIGN ERR_NEWER: the manifest is refused    ERR_NOSPACE: try later
  *   ERR_INVALID: its base is not above what is applied here       ERR_IO: the disk failed */
 enum err store_install_begin(struct store *store, struct slice manifest);
-/* Is there room for it? ERR_NOSPACE: no, not even without what an earlier attempt left, which is removed then, unless
- * the manifest names it. ERR_EXISTS: a file has the name of its folder. Other errors as begin. */
+/* Is there room for it? ERR_NOSPACE: no, not even without what an earlier attempt left, which the manifest does
+ * not name. ERR_AGAIN: that is being removed. ERR_EXISTS: a file has the name of its folder. Other errors as begin. */
 enum err store_install_fits(struct store *store, struct slice manifest);
 /* Bytes that are here, and of the whole base; zeros while nothing is being received. */
 void store_install_progress(const struct store *store, uint64_t *here, uint64_t *all);
@@ -69,7 +69,5 @@ enum err store_install_wait(struct store *store); /* the same, until it is writt
  * must close this store and open it again: on OK the base is what it then finds, on ERR_NOSPACE it
  * finds the old state and what was received is lost. */
 enum err store_install_finish(struct store *store);
-/* Ends receiving; complete files are kept until the next begin, or until this replica seals by itself. */
-void store_install_abort(struct store *store);
 
 #endif

@@ -23,6 +23,20 @@ MUTANTS = [
         ["scenarios reopen.the_node_serves"],
     ),
     (
+        "reopen: the event loop ends a quarantine",
+        "node/replication/repair/loss.c",
+        "    if (loss->removal.is_pending) return;\n",
+        "    disk_call_wait(&loss->removal);\n",
+        ["scenarios reopen.the_end_of"],
+    ),
+    (
+        "reopen: the placeholder releases an unsaved vote",
+        "storage/store_reopen.c",
+        "store->ballot.is_saving && !is_closing;",
+        "false;",
+        ["scenarios ballot.a_reopen"],
+    ),
+    (
         "reopen: a stop forgets the quarantine",
         "node/replication/repair/loss.c",
         "    loss->is_unsaved = true;\n",

@@ -17,6 +17,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_ballot.h"
+#include "storage/store_reopen.h"
 
 #define RECONNECT_MS 3000u /* Ample time for the members to dial a node that has restarted. */
 
@@ -144,6 +145,7 @@ void peering_prepare_handshake(struct core *core)
     struct store *store = core->shard->store;
     struct peer_promise *promise = &core->peers->self_promise;
     peering_watch_leader(core);
+    if (store != NULL && store_is_placeholder(store)) return; /* The old promise still holds. */
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
     const uint8_t level = cluster_version_logged(core->shard);

@@ -10,6 +10,7 @@
 #include "raft/guard.h"
 #include "storage/store_ballot.h"
 #include "storage/store_disk.h"
+#include "storage/store_reopen.h"
 
 #define FAULT_TEXT "another copy of this directory may have acted as this member"
 
@@ -92,7 +93,8 @@ void rejoin_tick(struct core *core)
     struct consent consent;
     if (loss_quarantined(shard)) restore_incarnation(core);
     if (!core->peers->self_refused || core->stage != CORE_RUNNING || shard->replica == NULL ||
-        shard->stalled_ms > 0 || store_nospace(shard->store) || !collect(core, &consent))
+        store_is_placeholder(shard->store) || shard->stalled_ms > 0 ||
+        store_nospace(shard->store) || !collect(core, &consent))
         return;
     if (core->peering->is_rejoining && !consent.has_offer) {
         finish(core);

@@ -463,7 +463,7 @@ TEST(rescue, a_node_in_quarantine_is_not_the_one_to_go_on_with)
     EXPECT_TRUE(strstr(message, "quarantine") != NULL);
     EXPECT_TRUE(strstr(message, "aside-3") != NULL);
     rescue_close(&rescue);
-    EXPECT_EQ(quarantine_lift(&quarantine, &f.disk.disk, "shard-0000"), OK);
+    EXPECT_EQ(quarantine_lift(&f.disk.disk, "shard-0000"), OK);
     fixture_start(&f);
     sim_disk_init(&catalog, 1);
     end();

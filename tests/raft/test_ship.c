@@ -41,7 +41,6 @@ static void pair_open(struct pair *pair)
 static void pair_close(struct pair *pair)
 {
     snapshot_send_close(&pair->out);
-    store_install_abort(pair->target->store);
     cluster_end(pair->cluster);
 }
 

@@ -46,6 +46,24 @@ TEST(ballot, an_election_waits_for_the_save_but_clients_do_not)
     }
 }
 
+TEST(ballot, a_reopen_does_not_release_an_unsaved_vote)
+{
+    for (uint32_t which = 0; which < 2; which++) {
+        struct sim *sim = scenario_begin(3, 3, 1);
+        const uint32_t former = hang_election(sim, which);
+        replica_restart(core_replica(sim->nodes[slow].core));
+        sim_wake(sim, slow);
+        sim_run_for(sim, HANG_MS - 100);
+        EXPECT_TRUE(core_reopening(sim->nodes[slow].core));
+        for (uint32_t i = 1; i < 3; i++)
+            EXPECT_EQ(replica_stats(core_replica(sim->nodes[(former + i) % 3].core)).elections_won,
+                      0);
+
+        EXPECT_TRUE(sim_start(sim, former));
+        scenario_end(sim);
+    }
+}
+
 /* check_durable.h compares the ballot after the crash with what the peers have heard, also in handshakes. */
 TEST(ballot, a_crash_during_the_save_breaks_no_promise)
 {

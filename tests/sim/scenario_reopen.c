@@ -11,6 +11,8 @@
 #define ONE "$1\r\n1\r\n"
 #define TWO "$1\r\n2\r\n"
 
+static const struct damage_fault fault = {.kind = DAMAGE_STATE, .file = "any", .what = "test"};
+
 static bool is_ready(struct sim *sim, uint32_t node)
 {
     char reason[READINESS_REASON_SIZE];
@@ -156,9 +158,29 @@ TEST(reopen, a_peer_accepts_its_handshake)
     end(sim, node, 1);
 }
 
+TEST(reopen, the_end_of_a_quarantine_does_not_wait_for_the_disk)
+{
+    struct sim *sim = scenario_begin(NODES, NODES, 6);
+    scenario_set(sim, NOBODY, "k", 1);
+    const uint32_t node = (sim_leader(sim) + 1) % NODES;
+    struct sim_node *victim = &sim->nodes[node];
+    victim->disk.call_delay = CALL_MS * SIM_MS;
+    loss_enter(victim->core->shard, &fault, sim_node_now_ms(victim));
+    for (uint32_t i = 0; core_quarantined(victim->core); i++) {
+        EXPECT_LE(i, 10 * CALL_MS);
+        sim_run_for(sim, 1);
+    }
+
+    sim_run_for(sim, CALL_MS / 2);
+    EXPECT_TEXT(sim_ask(sim, node, 100, "KEYS k"), "*1\r\n$1\r\nk\r\n");
+    EXPECT_TRUE(sim_disk_exists(&victim->disk, "shard-0000/QUARANTINE"));
+    sim_run_for(sim, CALL_MS);
+    EXPECT_FALSE(sim_disk_exists(&victim->disk, "shard-0000/QUARANTINE"));
+    end(sim, node, 1);
+}
+
 TEST(reopen, a_crash_or_a_stop_in_any_step_loses_nothing)
 {
-    static const struct damage_fault fault = {.kind = DAMAGE_STATE, .file = "any", .what = "test"};
     for (uint32_t i = 0; i < 24; i++) {
         const bool stops = i % 2 == 0;
         const bool is_quarantine = i >= 8;

@@ -414,7 +414,6 @@ bool world_install(struct world *world, struct world *source, uint64_t piece)
         err = install_piece(world, source, piece);
         if (!world_note(world)) return false;
         if (err == OK || err == ERR_NOT_FOUND) continue;
-        store_install_abort(world->store);
         return false;
     }
     /* From here on it is the one or the other. */

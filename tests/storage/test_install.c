@@ -333,6 +333,7 @@ TEST(install, of_another_source_begins_anew)
     EXPECT_LT(0, files_in(&target, "incoming/"));
     other_source();
     EXPECT_EQ(install_begin(), OK);
+    EXPECT_EQ(store_install_wait(target.store), OK);
     EXPECT_EQ(files_in(&target, "incoming/"), 0);
     EXPECT_EQ(snapshot_all(UINT64_MAX), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
@@ -352,6 +353,15 @@ static uint64_t base_size(struct slice bytes)
     return size;
 }
 
+static enum err fits_after_sweep(const struct buf *manifest)
+{
+    target.disk.is_serving = true;
+    EXPECT_EQ(store_install_fits(target.store, buf_slice(manifest)), ERR_AGAIN);
+    target.disk.is_serving = false;
+    EXPECT_EQ(store_install_wait(target.store), OK);
+    return store_install_fits(target.store, buf_slice(manifest));
+}
+
 /* What came of the base of before takes the room that the next one wants. */
 TEST(install, what_an_earlier_attempt_left_gives_way_to_a_later_one)
 {
@@ -359,13 +369,13 @@ TEST(install, what_an_earlier_attempt_left_gives_way_to_a_later_one)
     struct buf manifest = {0};
     EXPECT_EQ(install_begin(), OK);
     for (uint32_t i = 0; i < 11; i++) EXPECT_EQ(snapshot_one(20000), OK);
-    store_install_abort(target.store);
+    reopen_target();
     const uint64_t kept = files_in(&target, ".idx");
     EXPECT_LT(0, kept);
     /* The same base: that it does not fit is no reason to fetch again what is here. */
     store_snapshot_manifest(source.store, &manifest);
     target.disk.capacity = sim_disk_used(&target.disk);
-    EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), ERR_NOSPACE);
+    EXPECT_EQ(fits_after_sweep(&manifest), ERR_NOSPACE);
     EXPECT_EQ(files_in(&target, ".idx"), kept);
     const uint64_t used = sim_disk_used(&target.disk);
     other_source();
@@ -377,7 +387,7 @@ TEST(install, what_an_earlier_attempt_left_gives_way_to_a_later_one)
     EXPECT_EQ(files_in(&target, ".idx"), kept);
     /* A little less than both together need. */
     target.disk.capacity = used + MIB + size - 40000;
-    EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), OK);
+    EXPECT_EQ(fits_after_sweep(&manifest), OK);
     EXPECT_EQ(files_in(&target, "incoming/"), 0);
     target.disk.capacity = sim_disk_used(&target.disk) + MIB;
     EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), ERR_NOSPACE);
@@ -404,11 +414,11 @@ TEST(install, complete_files_outlive_aborts_and_restarts)
     begin(900);
     EXPECT_EQ(install_begin(), OK);
     const uint64_t all = snapshot_rest(20000);
-    store_install_abort(target.store);
+    reopen_target();
     uint64_t unused;
     EXPECT_FALSE(store_install_want(target.store, &unused, &unused, &unused));
     EXPECT_EQ(store_install_finish(target.store), ERR_AGAIN);
-    store_install_abort(target.store);
+    reopen_target();
     EXPECT_EQ(install_begin(), OK);
     EXPECT_EQ(snapshot_rest(20000), 0);
     reopen_target();
@@ -446,7 +456,6 @@ TEST(install, a_replica_that_catches_up_otherwise_forgets_what_it_received)
     begin(900);
     EXPECT_EQ(install_begin(), OK);
     (void)snapshot_rest(20000);
-    store_install_abort(target.store);
     reopen_target();
     const uint64_t kept = files_in(&target, "incoming/");
     EXPECT_LT(7, kept);
@@ -459,7 +468,7 @@ TEST(install, a_replica_that_catches_up_otherwise_forgets_what_it_received)
     /* A full disk makes it forget at once. */
     EXPECT_EQ(install_begin(), OK);
     (void)snapshot_rest(20000);
-    store_install_abort(target.store);
+    reopen_target();
     EXPECT_LT(7, files_in(&target, "incoming/"));
     target.disk.capacity = 0;
     for (uint32_t i = 0; i < 100; i++) follow_unsynced();
@@ -492,6 +501,7 @@ TEST(install, damaged_pieces_are_found_and_fetched_again)
             EXPECT_TRUE(err == ERR_CORRUPT || err == ERR_FOREIGN || err == ERR_NEWER);
             damaged++;
             uint64_t again;
+            EXPECT_EQ(store_install_wait(target.store), OK);
             EXPECT_TRUE(store_install_want(target.store, &again, &offset, &size));
             EXPECT_EQ(again, file_id);
             EXPECT_EQ(offset, 0);
@@ -606,24 +616,14 @@ TEST(install, waits_for_space)
     end();
 }
 
-static enum err not_a_folder(void *context, const char *name)
-{
-    const uint64_t size = strlen(name);
-    (void)context;
-    return size > 9 && strcmp(name + size - 9, "/incoming") == 0 ? ERR_EXISTS : OK;
-}
-
 TEST(install, a_file_in_the_place_of_its_folder_is_known_before_it_begins)
 {
     begin(900);
     struct buf manifest = {0};
-    struct disk *disk = &target.disk.disk;
-    const struct disk sound = *disk;
     store_snapshot_manifest(source.store, &manifest);
-    disk->make_folder = not_a_folder;
+    sim_disk_put(&target.disk, "shard-0000/incoming", slice_text("mine"));
     EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), ERR_EXISTS);
-    EXPECT_EQ(install_begin(), ERR_EXISTS);
-    disk->make_folder = sound.make_folder;
+    EXPECT_TRUE(sim_disk_drop(&target.disk, "shard-0000/incoming"));
     EXPECT_EQ(store_install_fits(target.store, buf_slice(&manifest)), OK);
     buf_close(&manifest);
     end();

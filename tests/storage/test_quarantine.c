@@ -39,7 +39,7 @@ TEST(quarantine, what_is_saved_is_loaded)
     EXPECT_TEXT(read.fault.what, "it is rotten");
     EXPECT_EQ(quarantine_load(&read, &disk.disk, FOLDER, 5, 7, 10, message), ERR_FOREIGN);
     EXPECT_NE(message[0], 0);
-    EXPECT_EQ(quarantine_lift(&read, &disk.disk, FOLDER), OK);
+    EXPECT_EQ(quarantine_lift(&disk.disk, FOLDER), OK);
     EXPECT_FALSE(sim_disk_exists(&disk, FOLDER "/QUARANTINE"));
     sim_disk_close(&disk);
 }
@@ -57,8 +57,7 @@ static void save_and_lift(struct sim_disk *disk)
     struct quarantine quarantine = example();
     EXPECT_EQ(disk->disk.make_folder(disk->disk.context, FOLDER), OK);
     EXPECT_EQ(quarantine_save(&quarantine, &disk->disk, FOLDER, 5, 6), OK);
-    EXPECT_EQ(quarantine_lift(&quarantine, &disk->disk, FOLDER), OK);
-    EXPECT_EQ(quarantine.stage, QUARANTINE_NONE);
+    EXPECT_EQ(quarantine_lift(&disk->disk, FOLDER), OK);
 }
 
 TEST(quarantine, a_power_cut_does_not_bring_back_what_was_lifted)

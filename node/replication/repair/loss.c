@@ -111,7 +111,7 @@ static void note(struct shard *shard, const struct damage_fault *fault)
                                       .since_ms = shard->core->wall_ms,
                                       .aside = is_shared ? quarantine->aside : 0,
                                       .fault = *fault};
-    loss->is_lifted = false;
+    loss->is_lifted = loss->is_removing = false;
     loss->is_unsaved = true;
     announce(shard);
 }
@@ -122,6 +122,8 @@ static enum err persist(struct shard *shard)
     struct loss *loss = &shard->integrity->loss;
     const struct damage_fault *fault = &loss->quarantine.fault;
     loss->is_unsaved = false;
+    disk_call_wait(
+        &loss->removal); /* Like the sweep, it is complete unless the core has stopped. */
     file_sweep_close(&loss->sweep);
     const enum err err = call(shard, save);
     if (err != OK) return err;
@@ -141,6 +143,7 @@ static void check_written(enum err err)
 void loss_close(struct shard *shard)
 {
     if (shard->integrity->loss.is_unsaved) check_written(persist(shard));
+    disk_call_wait(&shard->integrity->loss.removal);
     file_sweep_close(&shard->integrity->loss.sweep);
 }
 
@@ -208,19 +211,32 @@ static COLD void lift(struct shard *shard)
                  store_applied_index(shard->store));
 }
 
+static enum err remove_note(void *disk)
+{
+    return quarantine_lift(disk, FOLDER);
+}
+
 /* What was set aside is removed file by file, and the note about the loss last: a crash before repeats the end. */
 static COLD void tidy(struct shard *shard, uint64_t now_ms)
 {
-    struct quarantine *quarantine = &shard->integrity->loss.quarantine;
-    if (now_ms < shard->integrity->loss.tidy_ms) return;
-    shard->integrity->loss.tidy_ms = now_ms + TIDY_MS;
-    if (!shard->config->keep_damaged &&
-        !quarantine_discard(quarantine, shard->disk, FOLDER, &shard->integrity->loss.sweep)) {
+    struct loss *loss = &shard->integrity->loss;
+    if (now_ms < loss->tidy_ms) return;
+    loss->tidy_ms = now_ms + TIDY_MS;
+    if (!loss->is_removing) {
+        loss->is_removing = shard->config->keep_damaged ||
+                            quarantine_discard(&loss->quarantine, shard->disk, FOLDER,
+                                               &loss->sweep);
+        if (loss->is_removing)
+            disk_call_begin(&loss->removal, shard->disk, FOLDER "/QUARANTINE", remove_note,
+                            shard->disk);
         return;
     }
-    const enum err err = quarantine_lift(quarantine, shard->disk, FOLDER);
+    if (loss->removal.is_pending) return;
+
+    const enum err err = loss->removal.op.result;
     if (err != OK) fatal(EXIT_DISK, FOLDER "/QUARANTINE: cannot be removed: %s", err_name(err));
-    shard->integrity->loss.is_lifted = false;
+    loss->quarantine = (struct quarantine){0};
+    loss->is_lifted = loss->is_removing = false;
 }
 
 static void advance_own(struct shard *shard, uint64_t now_ms)

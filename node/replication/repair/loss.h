@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "storage/base/limits.h"
+#include "storage/disk_call.h"
 #include "storage/quarantine.h"
 
 struct shard;
@@ -30,6 +31,8 @@ struct loss {
     uint64_t lost_ask_ms; /* when the others are asked again whether they are sound */
     uint64_t tidy_ms;     /* when the next of it goes */
     struct file_sweep sweep;
+    struct disk_call removal; /* Of the file. */
+    bool is_removing;         /* That call has begun, for this quarantine. */
     struct loss_present {
         uint64_t term; /* in which a PRESENT was proposed for this peer, */
         uint64_t incarnation;

@@ -79,7 +79,8 @@ void reopen_close_store(struct shard *shard)
     struct reopen *reopen = &shard->integrity->reopen;
     struct closing closing = {.has_snapshot = replica_has_snapshot(shard->replica)};
     closing.store = shard_suspend(shard);
-    while (!reopen->is_canceled && !store_drain(closing.store)) fiber_pause(reopen->fiber);
+    while (!store_drain(closing.store, shard->store, reopen->is_canceled))
+        fiber_pause(reopen->fiber);
 
     const enum err err = reopen_call(shard, close_store, &closing);
     if (closing.has_snapshot) replica_count_install(shard->replica, err);
