@@ -183,7 +183,7 @@ static void replace_reused_start(struct core *core)
     } else if (peering->held_ms == 0) {
         peering->held_ms = core->now_ms;
     } else if (core->now_ms - peering->held_ms >= RENEW_MS) {
-        (void)peering_reincarnate(core); /* It only starts the save. */
+        peering_reincarnate(core);
     }
 }
 

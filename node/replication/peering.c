@@ -231,13 +231,12 @@ void peering_lost(struct core *core, uint64_t node_id)
     readindex_lost(core, node_id);
 }
 
-enum err peering_reincarnate(struct core *core)
+void peering_reincarnate(struct core *core)
 {
     identity_reincarnate(core->identity, hash64_seeded("renew", 5, core->seed));
     promise_identity(core);
     peering_announce_start(core);
     peering_reconnect(core);
-    return OK;
 }
 
 void peering_skip_incarnations(struct core *core, uint64_t incarnation)

@@ -62,8 +62,8 @@ enum err peering_save(struct core *core);
 /* Call periodically. Marks the identity once the log has a cluster version whose files release 0.4 must not open. */
 void peering_record_version(struct core *core);
 /* Starts a new incarnation, as a restart does, so that earlier frames are rejected. The peers hear of it once it is
- * durable. Returns OK. */
-enum err peering_reincarnate(struct core *core);
+ * durable. */
+void peering_reincarnate(struct core *core);
 /* Makes the next incarnation exceed @incarnation. peering_reincarnate() must follow. */
 void peering_skip_incarnations(struct core *core, uint64_t incarnation);
 /* Closes the outgoing connection to @node_id. The host dials again. */

@@ -84,7 +84,7 @@ static void restore_incarnation(struct core *core)
     const uint64_t incarnation = core->integrity->loss.quarantine.incarnation;
     if (incarnation <= core->identity->incarnation) return;
     peering_skip_incarnations(core, incarnation - 1);
-    (void)peering_reincarnate(core); /* It only starts the save. */
+    peering_reincarnate(core);
 }
 
 void rejoin_tick(struct core *core)

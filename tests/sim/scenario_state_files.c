@@ -83,7 +83,7 @@ TEST(state_files, a_new_incarnation_is_announced_once_it_is_durable)
     for (uint64_t seed = 1; seed <= 6; seed++) {
         struct sim *sim = begin_with_slow_follower(seed);
         hang();
-        EXPECT_EQ(peering_reincarnate(slow->core), OK);
+        peering_reincarnate(slow->core);
         sim_wake(sim, slow->id);
         expect_silence(sim);
         if (seed > 1) cut_power(sim);
@@ -136,7 +136,7 @@ TEST(state_files, a_full_disk_takes_the_identity_from_the_reserve)
 {
     struct sim *sim = begin_with_slow_follower(1);
     slow->disk.capacity = sim_disk_used(&slow->disk);
-    EXPECT_EQ(peering_reincarnate(slow->core), OK);
+    peering_reincarnate(slow->core);
     sim_wake(sim, slow->id);
     sim_run_for(sim, 100);
     EXPECT_LT(0, slow->disk.full_count);

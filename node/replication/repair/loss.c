@@ -159,7 +159,7 @@ COLD void loss_start_over(struct shard *shard, const struct damage_fault *fault,
         fatal(EXIT_BAD_DATA, "%s: %s; there is no other member to resync from", fault->file,
               fault->what);
     }
-    check_written(peering_reincarnate(shard->core));
+    peering_reincarnate(shard->core);
     note(shard, fault);
     shard->integrity->loss.transfer_ms = now_ms;
     replica_restart(shard->replica);
@@ -186,9 +186,9 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
     /* Learners may give records back, but a state that only this node's vote stands for is never set aside. */
     if (peers_other_voters(shard->peers) == 0) return err;
     /* A PRESENT that was meant for an earlier quarantine of this incarnation must not end this one. */
-    err = loss->is_running ? peering_reincarnate(shard->core) : OK;
-    if (err == OK) note(shard, &fault);
-    if (err == OK) err = persist(shard);
+    if (loss->is_running) peering_reincarnate(shard->core);
+    note(shard, &fault);
+    err = persist(shard);
     if (err == OK) err = call(shard, make_empty);
     if (err == ERR_NOSPACE) {
         return err_say(err, message, "%s: %s; a quarantine cannot begin: %s", fault.file,
