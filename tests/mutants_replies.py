@@ -21,6 +21,8 @@ MUTANTS = [
      "if (session->wait_count > 0) output_limit_count(core, session, 0);", "", ["test_replies"]),
     ("replies: the reads of a forwarded script are ignored", TRACKING,
      "if (last < first) return;", "return;", ["test_tracking", "sim --seed 1 --seeds 28 --races"]),
+    ("replies: a large forwarded reply holds up the other clients", "node/server/core_client.c",
+     "return is_bulky || size >=", "return true || size >=", ["test_forward"]),
     ("replies: a late report of a read is trusted", TRACKING,
      "seen_index > index ||", "seen_index > index + 1 ||", ["test_tracking"]),
 ]

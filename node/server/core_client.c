@@ -199,9 +199,13 @@ static bool is_loaded(struct core *core, const struct session *session)
     const bool is_bulky = core->now_ms < session->unread.bulky_ms;
     const uint64_t load_max = config_buffer_limit(core->config, CORE_FORWARD_SHARE_SIZE) /
                               (is_bulky ? 2 : 1);
-    return core->proxies->load[peer - core->peers->list] >= load_max ||
-           core->proxies->size[peer - core->peers->list] >=
-               config_buffer_limit(core->config, CORE_REPLIES_SIZE_MAX);
+    if (core->proxies->load[peer - core->peers->list] >= load_max) return true;
+
+    /* On a small node, a single reply can exceed this limit. The others go on while one more of that kind would fit. */
+    const uint64_t size = core->proxies->size[peer - core->peers->list];
+    if (size < config_buffer_limit(core->config, CORE_REPLIES_SIZE_MAX)) return false;
+    return is_bulky || size >= CORE_REPLIES_SIZE_MAX ||
+           !memory_is_available(core->shard, shard_reply_limit(core->shard));
 }
 
 /* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. False: it

@@ -2,6 +2,7 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
+#include "storage/base/mem.h"
 #include "tests/node/trio.h"
 
 TEST(forward, commands_travel_to_the_leader)
@@ -410,6 +411,26 @@ TEST(forward, small_commands_of_others_pass_big_requests_and_replies)
     EXPECT_EQ(trio.members[0].core->proxies->count, 1);
     EXPECT_EQ(trio.closes, 0);
     trio_close(&trio);
+}
+
+TEST(forward, small_commands_pass_a_big_reply_of_a_small_node_unless_memory_is_short)
+{
+    for (uint32_t is_short = 0; is_short < 2; is_short++) {
+        struct trio trio;
+        open_slow(&trio);
+        say_big(&trio, 1);
+        (void)small_reads(&trio, 5);
+        EXPECT_TEXT(heard(&trio, 1), "+OK\r\n");
+
+        struct core *leader = trio.members[0].core;
+        leader->config->memory_size = 32 * MIB;
+        EXPECT_LE(config_buffer_limit(leader->config, UINT64_MAX), BIG_SIZE);
+        if (is_short) leader->config->heap_size_max = mem_used() + shard_reply_limit(leader->shard);
+        say(&trio, 1, "GET big\r\n");
+        EXPECT_EQ(small_reads(&trio, BIG_SIZE) >= 100, is_short);
+        EXPECT_TRUE(is_big_value(&trio.members[1].client.out));
+        trio_close(&trio);
+    }
 }
 
 TEST(forward, a_connection_keeps_its_order_around_a_big_command)
