@@ -77,7 +77,9 @@ static void cancel_fetch(struct head *head)
 static COLD void lose_leadership(struct core *core)
 {
     struct shard *shard = core->shard;
-    const uint64_t retired = shard->batches.retired_number;
+    /* Replies that wait for the file of users must not be released as successes. */
+    const uint64_t retired = users_are_saving(core->users) ? shard->retired_seen
+                                                           : shard->batches.retired_number;
     const uint64_t confirmed = shard->confirmed_seen;
     const uint64_t open = shard->batches.open->number;
     pubsub_release_scripts(core, shard->outbox.sealed_count); /* The outbox is dropped. */

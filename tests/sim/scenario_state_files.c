@@ -1,4 +1,5 @@
 /* A disk hangs, or loses power, while its node saves its identity, members, users or first shard map. */
+#include "storage/disk_blocking.h"
 #include "tests/sim/scenario_shard.h"
 
 #include "node/server/core_inner.h"
@@ -91,24 +92,39 @@ TEST(state_files, a_new_incarnation_is_announced_once_it_is_durable)
     }
 }
 
+static bool has_noted_quarantine(struct sim *sim)
+{
+    (void)sim;
+    return sim_disk_exists(&slow->disk, "shard-0000/QUARANTINE") && !core_reopening(slow->core);
+}
+
+static void roll_back_identity(const struct identity *identity)
+{
+    DISK_MAY_BLOCK(slow->core->disk, DISK_BLOCKING_ORACLE);
+    EXPECT_EQ(identity_save(slow->core->disk, identity), OK);
+}
+
+/* The note of a quarantine can overtake the identity, which is in another lane or may find the disk full. */
 TEST(state_files, a_quarantine_ends_although_a_crash_has_lost_its_incarnation)
 {
     static const struct damage_fault fault = {
         .kind = DAMAGE_STATE, .file = "memory", .what = "a test has injected a loss"};
-    uint32_t lost_count = 0;
-    for (uint64_t seed = 1; seed <= 6; seed++) {
-        struct sim *sim = begin_with_slow_follower(seed);
-        const uint64_t incarnation = slow->core->identity->incarnation + 4;
-        peering_skip_incarnations(slow->core, incarnation - 1); /* As for a rejoin. */
-        loss_start_over(slow->core->shard, &fault, slow->core->now_ms);
-        cut_power(sim);
-        lost_count += core_quarantined(slow->core) &&
-                      slow->core->identity->incarnation < incarnation;
-        sim_run_for(sim, 5000);
-        EXPECT_FALSE(core_quarantined(slow->core));
-        scenario_end(sim);
-    }
-    EXPECT_LT(0, lost_count);
+    struct sim *sim = begin_with_slow_follower(1);
+    const struct identity before = *slow->core->identity;
+    const uint64_t incarnation = before.incarnation + 4;
+    scenario_isolate(sim, slow->number, true, true);
+    peering_skip_incarnations(slow->core, incarnation - 1); /* As for a rejoin. */
+    loss_start_over(slow->core->shard, &fault, slow->core->now_ms);
+    EXPECT_TRUE(sim_run_until_true(sim, 2000, has_noted_quarantine));
+    roll_back_identity(&before);
+    cut_power(sim);
+    EXPECT_TRUE(core_quarantined(slow->core));
+    EXPECT_LT(slow->core->identity->incarnation, incarnation);
+
+    sim_net_heal(sim);
+    sim_run_for(sim, 5000);
+    EXPECT_FALSE(core_quarantined(slow->core));
+    scenario_end(sim);
 }
 
 TEST(state_files, a_node_is_silent_while_it_saves_its_members)
@@ -198,6 +214,21 @@ static void change_users(uint32_t distance)
 TEST(state_files, the_leader_acknowledges_an_acl_change_once_it_has_saved_it)
 {
     change_users(0);
+}
+
+TEST(state_files, a_deposed_leader_does_not_acknowledge_an_unsaved_acl_change)
+{
+    struct sim *sim = scenario_begin(3, 3, 1);
+    sim_run_for(sim, 1000);
+    choose_slow(sim, 0);
+    struct sim_session *session = scenario_connect(sim, slow->number);
+    sim_session_send(session, "ACL SETUSER ann on nopass");
+    EXPECT_TRUE(sim_run_until_true(sim, 1000, is_saving_users));
+    slow->disk.stalled_until = sim->now + 5000 * SIM_MS;
+    scenario_isolate(sim, slow->number, true, true);
+    EXPECT_EQ(strncmp(sim_session_receive(session, 4500), "-UNCERTAIN", 10), 0);
+    sim_net_heal(sim);
+    scenario_end(sim);
 }
 
 TEST(state_files, a_follower_acknowledges_an_acl_change_once_it_has_saved_it)
