@@ -241,7 +241,6 @@ enum query_result query_wait_for_locks(struct query *query)
     query_close_pasts(query);
     query->stage = QUERY_LOCKED;
     query->since_ms = query->core->now_ms;
-    query->epoch_locked = query->core->shard->fetches.epoch;
     return QUERY_AGAIN;
 }
 
@@ -249,11 +248,6 @@ enum query_result query_wait_for_locks(struct query *query)
 static enum query_result wait_for_unlock(struct query *query, struct eval *eval)
 {
     const struct core *core = eval->core;
-    /* A reopened store may have applied less than the read index. */
-    if (query->epoch_locked != core->shard->fetches.epoch) {
-        query->stage = QUERY_WAIT;
-        return QUERY_AGAIN;
-    }
     if (!query_is_locked(query) && !awaits_expiry(query)) return choose_revision(query, eval);
     if (replica_leader(core->shard->replica) != 0) query->since_ms = core->now_ms;
     if (core->now_ms - query->since_ms <= core->config->park_ms) return QUERY_MORE;
@@ -811,6 +805,14 @@ static enum wait_reason wait_of(const struct query *query, const struct session 
 
 static enum query_result run_slice(struct query *query, struct eval *eval, int64_t *budget)
 {
+    /* A reopened store, or its placeholder, may have applied less than the read index. A walk learns of that from its
+     * reader. */
+    const bool has_reader = query->stage == QUERY_COUNT || query->stage == QUERY_ELEMENTS;
+    if (query->slice_epoch != eval->shard->fetches.epoch && query->stage != QUERY_WAIT &&
+        !has_reader && !query->has_begun)
+        restart(query);
+    query->slice_epoch = eval->shard->fetches.epoch;
+
     enum query_result result = QUERY_AGAIN;
     while (result == QUERY_AGAIN && *budget > 0) {
         switch (query->stage) {

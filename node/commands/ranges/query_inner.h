@@ -63,7 +63,7 @@ struct query {
     uint8_t database;        /* The stored database number. */
     uint64_t revision;       /* The revision being read. */
     uint64_t since_ms;       /* When the query began to wait for a slot or for a leader. */
-    uint64_t epoch_locked;   /* The store's epoch when QUERY_LOCKED began, as in struct fetches. */
+    uint64_t slice_epoch;    /* The store's epoch in the last slice, as in struct fetches. */
     uint64_t overdue_ms;     /* The log time for overdue_exists(); 0: none. */
     uint64_t expired_ms;     /* Keys that expire by this log time are omitted in any case. */
     uint32_t restarts;
