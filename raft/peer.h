@@ -93,10 +93,11 @@ struct peer {
     bool refuses;          /* it takes our data directory for an older copy, or another one */
     const char *certified; /* of our outgoing connection, see handshake.h */
     struct peer_memory memory;
-    uint64_t heard_ms;  /* monotonic time of its last valid frame below WIRE_PING; 0 never */
-    struct buf in;      /* bytes from the acceptor of our outgoing connection, incomplete frame */
-    struct buf out;     /* frames not yet taken by the socket */
-    uint64_t out_start; /* bytes of out already taken */
+    uint64_t answered_ms; /* When it last answered an append; 0: never. */
+    uint64_t heard_ms;    /* monotonic time of its last valid frame below WIRE_PING; 0 never */
+    struct buf in;        /* bytes from the acceptor of our outgoing connection, incomplete frame */
+    struct buf out;       /* frames not yet taken by the socket */
+    uint64_t out_start;   /* bytes of out already taken */
     struct fragment_lane lanes[FRAGMENT_CLASS_COUNT]; /* frames that are not in out yet */
     struct fragment_lane *open_lane; /* where the frame that is being made goes; NULL: out */
     uint32_t lane_next;              /* whose turn it is */

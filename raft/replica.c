@@ -1,4 +1,5 @@
 #include "raft/replica_inner.h"
+#include "raft/replica_suspend.h"
 #include "raft/replica_view.h"
 #include "storage/store_snapshot.h"
 
@@ -135,6 +136,9 @@ enum err replica_submit_change(struct replica *replica,
                                    .payload = buf_slice(&payload)},
                   &replica->scratch);
     buf_close(&payload);
+    /* No follower gets a change before it is persisted here (W18), so one without space would block every transfer. */
+    if (store_nospace(store) && store_room(store) < replica->scratch.size + 4 * KIB)
+        return ERR_AGAIN;
     const int rv = replica_propose(replica, RECORD_CHANGE, buf_slice(&replica->scratch));
     if (rv != 0) return rv == RAFT_CANTCHANGE ? ERR_AGAIN : ERR_NOT_LEADER;
     replica_settle(replica);
@@ -167,7 +171,8 @@ bool replica_is_in_reach(const struct replica *replica, const struct peer *peer)
 static uint32_t rank_of(const struct replica *replica, const struct peer *peer)
 {
     if (!replica_is_in_reach(replica, peer)) return 0;
-    return peer->search == PEER_SEARCH_REBUILDING || peer->search == PEER_SEARCH_UNUSABLE ? 1 : 2;
+    if (replica_is_ignored_by(replica, peer)) return 1;
+    return peer->search == PEER_SEARCH_REBUILDING || peer->search == PEER_SEARCH_UNUSABLE ? 2 : 3;
 }
 
 COLD enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)

@@ -130,6 +130,7 @@ struct replica {
     uint64_t fired_ms;
     uint64_t proposed_ms;
     uint64_t timer_ms;
+    uint64_t heard_term; /* The leader's, while suspended; 0: unknown. */
     bool is_installing;
     bool has_snapshot;   /* See replica_has_snapshot(). */
     bool is_suspended;   /* See replica_suspend.h. */

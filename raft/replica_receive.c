@@ -571,6 +571,7 @@ enum err replica_receive(struct replica *replica, const struct wire_frame *frame
     }
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
     if (replica->awake_ms <= replica->start_ms) replica->awake_ms = replica->now_ms;
+    if (peer != NULL && frame->type == WIRE_APPEND_RESULT) peer->answered_ms = now_ms;
     if (peer == NULL || frame->shard != replica->config.shard) {
         err = ERR_CORRUPT;
     } else if (frame->type == WIRE_FRAGMENT) {

@@ -34,9 +34,20 @@ COLD void replica_note_leader(struct replica *replica, const struct wire_frame *
 {
     const bool is_leaders = frame->type == WIRE_APPEND || frame->type == WIRE_INSTALL;
     if (!replica->is_suspended || !is_leaders || frame->body.size < sizeof(uint64_t)) return;
-    if (get_u64(frame->body.data) < replica->raft.current_term) return;
+    if (get_u64(frame->body.data) < replica_leader_term(replica)) return;
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
     replica->contact_ms = replica->now_ms;
     replica->leader = frame->from;
     replica->leader_term = replica->raft.current_term;
+    replica->heard_term = get_u64(frame->body.data);
+}
+
+bool replica_is_ignored_by(const struct replica *replica, const struct peer *peer)
+{
+    return peer->answered_ms + replica->config.election_timeout_ms < replica->now_ms;
+}
+
+uint64_t replica_leader_term(const struct replica *replica)
+{
+    return replica->heard_term != 0 ? replica->heard_term : replica_term(replica);
 }

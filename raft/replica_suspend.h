@@ -14,5 +14,9 @@ bool replica_has_snapshot(const struct replica *replica);
 void replica_count_install(struct replica *replica, enum err result);
 /* For replica_receive(): a @frame for a replica that has ended. */
 void replica_note_leader(struct replica *replica, const struct wire_frame *frame, uint64_t now_ms);
+/* Like replica_term(), but includes a later term that a suspended replica has heard of. It promises nothing. */
+uint64_t replica_leader_term(const struct replica *replica);
+/* Leader: true if @peer has stopped answering heartbeats, as a suspended one does while it sends other frames. */
+bool replica_is_ignored_by(const struct replica *replica, const struct peer *peer);
 
 #endif

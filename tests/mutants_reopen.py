@@ -43,4 +43,32 @@ MUTANTS = [
         "",
         ["scenarios reopen.a_crash_or_a_stop"],
     ),
+    (
+        "reopen: a query continues on the placeholder",
+        "node/commands/ranges/query.c",
+        "!has_reader && !query->has_begun)",
+        "!has_reader && false)",
+        ["scenarios reopen.a_history"],
+    ),
+    (
+        "reopen: relayed commands carry an old term",
+        "raft/replica_suspend.c",
+        "replica->heard_term = get_u64(frame->body.data);",
+        "",
+        ["scenarios reopen.a_blocking_pop"],
+    ),
+    (
+        "reopen: a suspended voter counts for the quorum",
+        "node/replication/membership/member_check.c",
+        " || node->ignores_appends",
+        "",
+        ["scenarios reopen.the_quorum"],
+    ),
+    (
+        "reopen: a quarantine cannot use the reserve",
+        "node/replication/repair/reopen.c",
+        "(void)store_spend_reserve(closing.store);",
+        "{}",
+        ["scenarios reopen.a_quarantine_is_noted"],
+    ),
 ]

@@ -18,6 +18,7 @@
 #include "node/replication/skew.h"
 #include "node/runtime/context.h"
 #include "node/session/sessions.h"
+#include "storage/store_reopen.h"
 
 #define NO_LEADER "no leader is known: "
 #define RATES_MS_MIN 500u /* over a shorter time rates are noise */
@@ -154,6 +155,8 @@ static void sample_shard(const struct shard *shard, struct vitals_numbers *numbe
     numbers->disk_size = store_stats(shard->store).disk_size +
                          shard_view_local_sum(shard->core, SHARD_DISK_SIZE);
     numbers->index_size = spaces_sum(spaces, keydir_memory) + shard->config->other_index_size;
+    if (store_is_placeholder(shard->store))
+        numbers->applied = numbers->persisted = numbers->keys = numbers->disk_size = VITALS_UNKNOWN;
 }
 
 static void sample_lags(struct core *core)

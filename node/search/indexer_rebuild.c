@@ -4,6 +4,7 @@
  * indexes that exist then are the ones to rebuild. Later ones are new on every replica, so nothing waits for them. */
 #include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
+#include "storage/store_reopen.h"
 
 #define STUCK_MS 10000u
 
@@ -43,9 +44,9 @@ NOINLINE enum peer_search indexer_watch_rebuild(struct core *core)
 
     if (!rebuild->has_caught_up) {
         const uint64_t applied = store_applied_index(shard->store);
-        /* The wait for a leader does not count as a lack of progress. */
+        /* The wait for a leader or for a reopen does not count as a lack of progress. */
         if (rebuild->progress_ms == 0 || applied != rebuild->applied_index ||
-            replica_leader(shard->replica) == 0)
+            replica_leader(shard->replica) == 0 || store_is_placeholder(shard->store))
             rebuild->progress_ms = core->now_ms;
         rebuild->applied_index = applied;
         rebuild->has_caught_up = has_caught_up(shard, applied);

@@ -109,6 +109,91 @@ TEST(reopen, a_local_read_never_sees_the_placeholder)
     }
 }
 
+TEST(reopen, a_history_in_progress_waits_for_the_loaded_store)
+{
+    struct sim *sim = scenario_begin(NODES, NODES, 7);
+    scenario_set(sim, NOBODY, "k", 1);
+    scenario_fill(sim, 80);
+    scenario_set(sim, NOBODY, "k", 2);
+    const uint32_t node = (sim_leader(sim) + 1) % NODES;
+    sim_run_for(sim, 500);
+    sim_crash(sim, node, false);
+    EXPECT_TRUE(sim_start(sim, node));
+    sim_run_for(sim, 3000);
+
+    sim->nodes[node].disk.cold_percent = 100;
+    sim->nodes[node].disk.read_delay = 300 * SIM_MS;
+    struct sim_session *client = scenario_connect(sim, node);
+    sim_session_send(client, "KV.HISTORY k COUNT 1");
+    EXPECT_TEXT(sim_session_receive(client, 100), "");
+    sim->nodes[node].disk.call_delay = 100 * SIM_MS;
+    replica_restart(core_replica(sim->nodes[node].core));
+    run_while(sim, node, false);
+    sim->nodes[node].disk.read_delay = 0;
+    EXPECT_TRUE(strstr(sim_session_receive(client, 3000), TWO) != NULL);
+    end(sim, node, 2);
+}
+
+TEST(reopen, a_blocking_pop_reaches_a_later_leader)
+{
+    struct sim *sim = scenario_begin(NODES, NODES, 8);
+    scenario_set(sim, NOBODY, "k", 1);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "RPUSH list 2"), ":1\r\n");
+    const uint32_t leader = sim_leader(sim), node = (leader + 1) % NODES;
+    restart_replica(sim, node);
+    sim_run_for(sim, 1500);
+
+    /* The leader must not choose the node that is reopening, whose log is as long. */
+    EXPECT_EQ(replica_transfer(core_replica(sim->nodes[leader].core), 0,
+                               sim_node_now_ms(&sim->nodes[leader])),
+              OK);
+    sim_wake(sim, leader);
+    sim_run_for(sim, 500);
+    EXPECT_EQ(sim_leader(sim), (leader + 2) % NODES);
+    EXPECT_TEXT(sim_ask(sim, node, 500, "BLPOP list 0"), "*2\r\n$4\r\nlist\r\n" TWO);
+    EXPECT_TRUE(is_reopening(sim, node));
+    end(sim, node, 1);
+}
+
+TEST(reopen, the_quorum_cannot_be_left_to_it)
+{
+    char line[64];
+    struct sim *sim = scenario_begin(NODES, NODES, 9);
+    scenario_set(sim, NOBODY, "k", 1);
+    sim_run_for(sim, 5000);
+    const uint32_t leader = sim_leader(sim), node = (leader + 1) % NODES;
+    restart_replica(sim, node);
+    for (uint32_t i = 0; i < 15; i++) {
+        sim_run_for(sim, 100);
+        EXPECT_TEXT(sim_ask(sim, node, 100, "GET k"), ONE); /* So the node is not silent. */
+    }
+    (void)snprintf(line, sizeof line, "KV.MEMBER REMOVE %s",
+                   sim->nodes[(leader + 2) % NODES].config.name);
+    EXPECT_TRUE(strstr(sim_ask(sim, leader, 1000, line), "-REFUSED would_stop") != NULL);
+    EXPECT_TRUE(is_reopening(sim, node));
+    end(sim, node, 1);
+}
+
+TEST(reopen, a_quarantine_is_noted_on_a_full_disk)
+{
+    struct sim *sim = scenario_begin(NODES, NODES, 40);
+    scenario_set(sim, NOBODY, "k", 1);
+    sim_run_for(sim, 500);
+    const uint32_t node = (sim_leader(sim) + 1) % NODES;
+    struct sim_node *victim = &sim->nodes[node];
+    victim->disk.capacity = sim_disk_used(&victim->disk);
+    victim->disk.latency_min = victim->disk.latency_max = 10 * SIM_MS;
+    loss_enter(victim->core->shard, &fault, sim_node_now_ms(victim));
+    sim_wake(sim, node);
+    for (uint32_t i = 0; !sim_disk_exists(&victim->disk, "shard-0000/QUARANTINE"); i++) {
+        EXPECT_LE(i, 100000);
+        sim_run_until(sim, sim->now + 10);
+        scenario_healthy(sim);
+    }
+    victim->disk.capacity = UINT64_MAX;
+    end(sim, node, 1);
+}
+
 TEST(reopen, users_stay_in_force)
 {
     struct sim *sim;

@@ -6,6 +6,7 @@
 #include "node/runtime/context.h"
 #include "node/session/sessions.h"
 #include "node/session/traits.h"
+#include "raft/replica_suspend.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_past.h"
@@ -135,7 +136,7 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
         .ticket = {.run = hash64(core->run_id, sizeof core->run_id),
                    .session = session->id,
                    .command = session->command_count},
-        .term = replica_term(core->shard->replica),
+        .term = replica_leader_term(core->shard->replica),
         .waited_ms = core->now_ms - blocked->since_ms};
     blocked->away = (struct blocking_remote){.fate = BLOCKING_IN_DOUBT,
                                              .gap_count = core->relay->gap_count,
@@ -292,7 +293,7 @@ static enum blocking_step resolve_outcome(struct blocked *blocked)
     if (core->now_ms - away->lost_ms >= park_ms) return reply_from_receipt(blocked);
     const struct peer *leader = leader_peer(core);
     const bool is_same = leader != NULL &&
-                         replica_term(core->shard->replica) == blocked->order.term;
+                         replica_leader_term(core->shard->replica) == blocked->order.term;
     if (is_same && away->settled_index == UINT64_MAX && core->now_ms >= away->again_ms) {
         send_recall(blocked, leader->identity.node_id);
     }

@@ -86,7 +86,7 @@ static enum health health_of(const struct member_check_view *view,
 {
     if (!node->is_connected || node->silent_ms > view->election_ms) return HEALTH_UNREACHABLE;
     if (node->nospace) return HEALTH_DISK_FULL;
-    return node->match < view->last_before ? HEALTH_LAGGING : HEALTH_OK;
+    return node->match < view->last_before || node->ignores_appends ? HEALTH_LAGGING : HEALTH_OK;
 }
 
 /* ---- message text ---------------------------------------------------------------------------------------- */

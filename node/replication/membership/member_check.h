@@ -46,6 +46,7 @@ struct member_check_node {
     const char *why; /* error of the leader's last attempt to reach the node; empty: none */
     /* Connected to the leader in both directions; false if either side rejects the other. */
     bool is_connected;
+    bool ignores_appends; /* It answers no heartbeats, as while it reopens its store. */
     bool nospace;
     bool quarantined;
     uint8_t level;           /* cluster version that the node supports (raft/wire.h) */

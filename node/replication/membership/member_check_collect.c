@@ -9,6 +9,7 @@
 #include "node/replication/peering.h"
 #include "node/replication/reach.h"
 #include "node/runtime/context.h"
+#include "raft/replica_suspend.h"
 
 #define RATE_MS 1000u /* period over which the catch-up rate is measured */
 
@@ -91,6 +92,8 @@ static void collect_peer(const struct core *core, uint32_t slot, uint8_t level,
     node->quarantined = peer->quarantined;
     node->level = peer->is_known ? peer->level : level;
     node->silent_ms = peer->heard_ms == 0 ? UINT64_MAX : core->now_ms - peer->heard_ms;
+    node->ignores_appends = replica_role(core->shard->replica) == REPLICA_LEADER &&
+                            replica_is_ignored_by(core->shard->replica, peer);
     if (!is_measured(core) || follower->id != node->id) return;
     node->near_ms = follower->near_ms == 0 ? 0 : core->now_ms - follower->near_ms;
     node->left_ms = follower->left_ms;

@@ -6,6 +6,7 @@
 #include "raft/replica_suspend.h"
 #include "storage/base/check.h"
 #include "storage/store_changes.h"
+#include "storage/store_disk.h"
 #include "storage/store_reopen.h"
 #include "storage/store_snapshot.h"
 
@@ -79,6 +80,8 @@ void reopen_close_store(struct shard *shard)
     struct reopen *reopen = &shard->integrity->reopen;
     struct closing closing = {.has_snapshot = replica_has_snapshot(shard->replica)};
     closing.store = shard_suspend(shard);
+    /* The placeholder has no reserve, and a full disk must not prevent the note of a quarantine. */
+    if (shard->integrity->loss.is_unsaved) (void)store_spend_reserve(closing.store);
     while (!store_drain(closing.store, shard->store, reopen->is_canceled))
         fiber_pause(reopen->fiber);
 
