@@ -5,6 +5,7 @@
 /* Held garbage may exceed what any node may have by this many times the flushed bytes, plus a minimum. */
 #define FLUSHED_FACTOR 4u
 #define HELD_SIZE_MIN (4u * MIB)
+#define BACKLOG_FACTOR 64u /* Bounds backlog_size, as a multiple of the flushed bytes. */
 
 /* Finds the snapshot from which the state before entry @index can be rebuilt. */
 static bool find_base(const struct manifest *manifest, uint64_t index, uint64_t *base_index)
@@ -36,6 +37,32 @@ static void add_weight(struct store_grace *grace, uint64_t base_index, uint64_t 
     grace->weights[slot].keys = keys;
 }
 
+/* The bytes of dead effects in the held files. Padding does not count, since small writes have much of it. */
+static uint64_t held_garbage(const struct store *store)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < store->catalog.order_count; i++) {
+        const struct file_info *file = store->catalog.order[i];
+        if (!store_grace_holds(&store->compact.grace, &file->file)) break;
+        if (file->told > file->live) size += file->told - file->live;
+    }
+    return size;
+}
+
+/* Compaction may be behind at the flush, above all after packing, which leaves many times the packed size as garbage.
+ * The flushed database's share of that must not end the period at once. */
+static void add_backlog(struct store *store, uint64_t size)
+{
+    struct store_grace *grace = &store->compact.grace;
+    const uint64_t garbage = held_garbage(store);
+    if (size == 0 || garbage <= grace->flushed_size) return;
+
+    const double share = (double)size / (double)file_catalog_live(&store->catalog);
+    uint64_t backlog = (uint64_t)(share * (double)(garbage - grace->flushed_size));
+    if (backlog > BACKLOG_FACTOR * size) backlog = BACKLOG_FACTOR * size;
+    if (backlog > grace->backlog_size) grace->backlog_size = backlog;
+}
+
 static void add_flushed(struct store *store, uint32_t database, uint64_t index)
 {
     struct store_grace *grace = &store->compact.grace;
@@ -44,6 +71,7 @@ static void add_flushed(struct store *store, uint32_t database, uint64_t index)
         size += store->catalog.order[i]->live_of[database];
     if (store->spaces.is_loading) grace->flushed_size = UINT64_MAX;
     if (grace->flushed_size != UINT64_MAX) {
+        add_backlog(store, size);
         grace->flushed_size += size;
         if (size < grace->main.size) return;
     }
@@ -76,23 +104,12 @@ COLD void store_grace_flush(struct store *store, uint32_t database, uint64_t ind
     add_flushed(store, database, index);
 }
 
-/* The bytes of dead effects in the held files. Padding does not count, since small writes have much of it. */
-static uint64_t held_garbage(const struct store *store)
-{
-    uint64_t size = 0;
-    for (uint32_t i = 0; i < store->catalog.order_count; i++) {
-        const struct file_info *file = store->catalog.order[i];
-        if (!store_grace_holds(&store->compact.grace, &file->file)) break;
-        if (file->told > file->live) size += file->told - file->live;
-    }
-    return size;
-}
-
 /* Without a flush, a node has its retained log, a few segments and half of the live data as garbage. */
 static uint64_t garbage_limit(const struct store *store)
 {
-    return FLUSHED_FACTOR * store->compact.grace.flushed_size + HELD_SIZE_MIN +
-           store->config.retention_size + STORE_FREE_SEGMENTS * store->config.segment_size +
+    return FLUSHED_FACTOR * store->compact.grace.flushed_size + store->compact.grace.backlog_size +
+           HELD_SIZE_MIN + store->config.retention_size +
+           STORE_FREE_SEGMENTS * store->config.segment_size +
            file_catalog_live(&store->catalog) / 2;
 }
 
@@ -137,7 +154,7 @@ void store_grace_update(struct store *store, uint64_t now_ms)
 
 void store_grace_release(struct store_grace *grace)
 {
-    grace->index = grace->flushed_size = grace->main.size = 0;
+    grace->index = grace->flushed_size = grace->backlog_size = grace->main.size = 0;
     memset(grace->weights, 0, sizeof grace->weights);
 }
 

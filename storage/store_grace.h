@@ -22,6 +22,7 @@ struct store_grace {
     uint64_t begin_ms;  /* UINT64_MAX: in the next event loop iteration. */
     /* Bytes that the protected flushes removed; UINT64_MAX: not known yet after a start. */
     uint64_t flushed_size;
+    uint64_t backlog_size; /* The garbage that is attributed to that data from before the flush. */
     /* The flush that removed the most bytes. It stays protected if later ones hold too much. */
     struct {
         uint64_t index, begin_ms, size;

@@ -118,3 +118,21 @@ TEST(store_grace, a_small_flush_holds_little_garbage_and_does_not_cost_a_large_o
     store_close(model.store);
     model_close(&model);
 }
+
+/* Packing leaves this much garbage. The flush of another, tiny database does not hold it. */
+TEST(store_grace, garbage_from_before_a_flush_counts_only_beyond_a_large_multiple)
+{
+    for (uint32_t is_tiny = 0; is_tiny < 2; is_tiny++) {
+        fill(0);
+        model.store->config.compaction_rate = 0;
+        for (uint32_t i = 0; i < 60; i++) apply_in(space_of_keys(1), EFFECT_PUT, 4000);
+        if (is_tiny) apply_in(space_of_keys(2), EFFECT_PUT, 1);
+        apply_in(space_of_keys(1 + is_tiny), EFFECT_FLUSH, 1);
+        model.store->config.compaction_rate = 1u << 30;
+        run(10);
+        EXPECT_EQ(store_compaction(model.store).flush_held > 16 * MIB, !is_tiny);
+        EXPECT_EQ(model.store->compact.grace.index == 0, is_tiny);
+        store_close(model.store);
+        model_close(&model);
+    }
+}
