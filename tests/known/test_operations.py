@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """Known issues of restarts, membership and diagnostics."""
 
-from known import Case, expected_failure, happens, harness
+import contextlib
+import random
+
+from known import PATIENCE, Case, ask, expected_failure, happens, harness, info
 
 from bugs import infect, outcome, prepare, read
 from sharding import ShardedCluster
@@ -49,6 +52,31 @@ class Crashes(Case):
         client.send("FT.SEARCH", "index", "greedy")
         with expected_failure("the quorum is lost"):
             self.assert_quorum(cluster)
+
+
+class OutdatedUsers(Case):
+    def test_a_deleted_user_cannot_configure_the_cluster_through_a_returning_node(self):
+        cluster = self.cluster(3, retention="1mb", segment_size="1mb", ship_rate="100kb")
+        leader, follower = self.connect(cluster.leader()), cluster.followers()[0]
+        leader.call("ACL", "SETUSER", "former", "on", ">secret", "+@all")
+        cluster.wait_converged()
+        follower.terminate()
+        leader.call("ACL", "DELUSER", "former")
+        for number in range(600):
+            leader.call("SET", number % 60, random.randbytes(50_000))
+        leader.call("KV.COMPACT")
+
+        def is_installing():
+            with contextlib.suppress(OSError, harness.Lost), follower.client(PATIENCE) as client:
+                return info(client, "persistence")["loading"] == "1"
+        follower.start()
+        harness.wait_until("the node receives a snapshot", is_installing, PATIENCE)
+        former = self.connect(follower)
+        if ask(former, "AUTH", "former", "secret") == "OK":
+            with contextlib.suppress(harness.Lost):
+                ask(former, "CONFIG", "SET", "slowlog-max-len", 7)
+        with expected_failure("b'7'"):
+            self.assertNotEqual(leader.call("CONFIG", "GET", "slowlog-max-len")[1], b"7")
 
 
 if __name__ == "__main__":
