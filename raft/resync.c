@@ -84,9 +84,8 @@ COLD bool resync_replaces_snapshot(struct replica *replica, const struct peer *p
     const uint64_t index = choose_start(replica, state);
     if (index == 0) return false;
 
-    if (state->snapshot_index == 0 ||
-        replica->now_ms - state->ended_ms > replica->config.election_timeout_ms)
-        state->snapshot_index = store_base(replica->store).index;
+    if (replica->now_ms - state->ended_ms > replica->config.election_timeout_ms)
+        state->snapshot_index = 0;
     state->transfer = mem_alloc(sizeof *state->transfer);
     *state->transfer = (struct resync_transfer){
         .term = state->term,
@@ -144,6 +143,7 @@ COLD bool resync_receive(struct replica *replica, uint64_t from, struct message 
 
     const uint64_t index = is_rejection ? result->held_index : result->last_index;
     if (index > larger(transfer->match_index, transfer->start_index)) {
+        if (state->snapshot_index == 0) state->snapshot_index = store_base(replica->store).index;
         transfer->match_index = index;
         transfer->waiting_ms = replica->now_ms;
         transfer->resend_count = 0;

@@ -21,7 +21,7 @@ struct resync_peer {
     struct resync_transfer *transfer; /* NULL: none. */
     bool is_parked; /* libraft may still wait for a snapshot that was never sent. */
     /* The end of the snapshot that is replaced. Later entries are exempt from ship-rate, as they are after a snapshot,
-     * or the peer could never catch up with faster clients. */
+     * or the peer could never catch up with faster clients. 0 until it acknowledges an entry: it may be unreachable. */
     uint64_t snapshot_index;
     uint64_t ended_ms; /* Of the last transfer. One that follows soon continues it. */
     /* From the peer's last rejection. */

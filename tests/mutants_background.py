@@ -16,6 +16,13 @@ MUTANTS = [
         ["scenarios resync.a_member_of_an_older"],
     ),
     (
+        "resync: ship-rate is lifted while the member is unreachable",
+        "raft/resync.c",
+        "        state->snapshot_index = 0;",
+        "        state->snapshot_index = store_base(replica->store).index;",
+        ["scenarios resync.the_receiver"],
+    ),
+    (
         "resync: a restart forgets an absent member",
         "storage/store_resync.c",
         "if (resync->unknown_index >= first_index)",

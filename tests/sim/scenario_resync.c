@@ -116,8 +116,10 @@ TEST(resync, a_former_leader_loses_its_uncommitted_entries)
 
 static void await_transfer(struct sim *sim)
 {
-    for (uint32_t i = 0; i < 50000 && sent_size(sim) == 0; i++) sim_run_until(sim, sim->now + 100);
-    EXPECT_LT(0, sent_size(sim));
+    const uint64_t before = sent_size(sim);
+    for (uint32_t i = 0; i < 50000 && sent_size(sim) == before; i++)
+        sim_run_until(sim, sim->now + 100);
+    EXPECT_LT(before, sent_size(sim));
 }
 
 static void limit_rate(struct sim *sim, uint64_t rate)
