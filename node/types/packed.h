@@ -35,9 +35,10 @@ static inline bool packed_exists(struct collection *collection)
     if (!collection->knows_blocks) packed_open(collection);
     return collection->is_packed;
 }
-/* Like packed_exists(), but true if that would need a lookup. */
-static inline bool packed_may_exist(const struct collection *collection)
+/* Like packed_exists(), but true if that would need a lookup that a shortcut (block_cache.h) may save. */
+static inline bool packed_may_exist(struct collection *collection)
 {
+    if (collection->eval->shard->block_cache.shortcuts == NULL) return packed_exists(collection);
     return !collection->is_fresh && (collection->is_packed || !collection->knows_blocks);
 }
 /* packed_exists() for one section. Saves the lookup if all elements are among its @loose subkeys. */
