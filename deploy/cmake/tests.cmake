@@ -172,7 +172,8 @@ add_library(kv_check_cache OBJECT ${cache_checker})
 target_link_libraries(kv_check_cache PRIVATE ${test_libraries})
 target_sources(kv_check_cache INTERFACE $<TARGET_OBJECTS:kv_check_cache>)
 foreach(function eval_cache_find_value eval_cache_find_run eval_cache_find_count eval_cache_put_count fetch_has
-    blocks_load blocks_find blocks_get chains_find places_seek places_effect eval_find eval_peek
+    blocks_load blocks_find blocks_get blocks_get_cached chains_find places_seek places_effect eval_find
+    eval_peek
     script_compile script_load_library script_is_compiled user_cache_acquire store_value_now)
   target_link_options(kv_check_cache INTERFACE LINKER:--wrap=${function})
 endforeach()

@@ -360,6 +360,19 @@ bool __wrap_blocks_get(struct collection *collection, struct slice name, struct 
     return is_found;
 }
 
+REDIRECTED(blocks_get_cached);
+bool __wrap_blocks_get_cached(const struct collection *list, struct slice name, struct slice *value)
+{
+    if (!__real_blocks_get_cached(list, name, value)) return false;
+    const struct block_cache_slot *slot = block_cache_guess(&list->eval->shard->block_cache,
+                                                            &list->metadata.id, name);
+    CHECK(slot != NULL);
+    note_block(list,
+               &(struct blocks_ref){.key = slot->block.key, .slot = slot, .filled = slot->filled},
+               block_misses(list));
+    return true;
+}
+
 REDIRECTED(chains_find);
 enum err __wrap_chains_find(struct chains *chains, struct slice payload, uint64_t revision,
                             struct buf *offsets, int64_t *budget)
