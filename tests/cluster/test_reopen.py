@@ -55,8 +55,10 @@ class Reopen(unittest.TestCase):
             client.call("PING")
             self.node.process.send_signal(signal.SIGTERM)
             self.assertRaises(harness.Lost, client.read)
+        # The rest of the load then takes several seconds, in which the node finishes stopping.
+        self.faults.arm(faultio.READ, faultio.DELAY, error=1000)
+        self.assertEqual(self.node.wait_exit(60), EXIT_CLEAN)
         self.faults.disarm()
-        self.assertEqual(self.node.wait_exit(), EXIT_CLEAN)
         self.assertNotIn("state reopened", self.node.log())
         self.node.start().wait_serving()
         self.assertEqual(self.node.call("KEYS", "last"), [b"last"])

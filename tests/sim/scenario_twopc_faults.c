@@ -68,6 +68,9 @@ TEST(twopc, crash_of_a_leader_is_settled_in_time)
 TEST(twopc, partition_of_a_leader_is_settled_in_time)
 {
     struct sim *sim = begin(2);
+    /* The partitions delay the health probes, and a verdict would move the leaders between the trials. */
+    for (uint32_t id = 0; id < sim->core_count; id++)
+        sim->nodes[id].config.avoid_sick_nodes = false;
     for (uint32_t victim = COORDINATOR; victim <= PARTICIPANT; victim++)
         lose_leader_in_each_phase(sim, (struct trial){WRITE, ":1\r\n", TWO(1, 1), victim, true});
     EXPECT_LE(1, sim->counts.intents_aborted);
