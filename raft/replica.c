@@ -361,10 +361,15 @@ static FLATTEN NOINLINE void admit_reads(struct replica *replica)
     readgate_settle(gate, &members, replica->config.id, &ground, applied);
 }
 
+/* Files that an earlier attempt has left may complete the snapshot at once, and its term may be the new one. */
+static bool may_advance_install(const struct replica *replica)
+{
+    return !store_is_saving_ballot(replica->store);
+}
+
 static COLD void advance_install(struct replica *replica)
 {
-    /* Files that an earlier attempt has left may complete the snapshot at once, and its term may be the new one. */
-    if (store_is_saving_ballot(replica->store)) return;
+    if (!may_advance_install(replica)) return;
     const enum snapshot_state state = snapshot_turn(&replica->snapshot_in, replica->store,
                                                     replica->peers, replica_last_leader(replica),
                                                     replica->now_ms);
@@ -482,7 +487,8 @@ uint64_t replica_deadline(const struct replica *replica)
     if (has_to_apply(replica)) return replica->now_ms;
     if (replica->has_backlogs && replica_backlog_is_due(replica)) return replica->now_ms;
     uint64_t deadline = earlier(replica->timer_ms, store_deadline(replica->store));
-    deadline = earlier(deadline, snapshot_deadline(&replica->snapshot_in));
+    if (replica->snapshot_in.is_active && may_advance_install(replica))
+        deadline = earlier(deadline, snapshot_deadline(&replica->snapshot_in));
     deadline = earlier(deadline, snapshot_send_deadline(&replica->snapshot_out));
     if (replica->gate.is_in_flight && may_probe(replica))
         deadline = earlier(deadline, readgate_deadline(&replica->gate));

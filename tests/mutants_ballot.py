@@ -39,9 +39,16 @@ MUTANTS = [
     (
         "ballot: a snapshot is installed during the save",
         "raft/replica.c",
-        "    if (store_is_saving_ballot(replica->store)) return;\n",
+        "    if (!may_advance_install(replica)) return;\n",
         "",
         ["test_ballot_saves no_snapshot"],
+    ),
+    (
+        "ballot: the loop spins while a transfer waits for the save",
+        "raft/replica.c",
+        ".is_active && may_advance_install(replica))",
+        ".is_active)",
+        ["test_ballot_saves a_transfer"],
     ),
     (
         "ballot: a hung save is no stall",

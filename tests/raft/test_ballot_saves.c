@@ -54,16 +54,22 @@ TEST(ballot_saves, a_hung_save_is_a_disk_stall)
     lone_close(&lone);
 }
 
-TEST(ballot_saves, no_snapshot_is_installed_during_a_save)
+/* Node 2 needs a snapshot. */
+static struct cluster *begin_with_late_node(void)
 {
     struct cluster *cluster = cluster_make(3, 3, 1);
-    struct node *late = &cluster->nodes[2];
     cluster_up(cluster, 0);
     cluster_up(cluster, 1);
     cluster_write(cluster, cluster_elect(cluster), 200, 4000);
     cluster_run(cluster, 500);
     cluster_up(cluster, 2);
+    return cluster;
+}
 
+TEST(ballot_saves, no_snapshot_is_installed_during_a_save)
+{
+    struct cluster *cluster = begin_with_late_node();
+    struct node *late = &cluster->nodes[2];
     for (uint32_t i = 0; i < 5000 && cluster->installs == 0; i++) {
         cluster_tick(cluster);
         if (!replica_installing(late->replica)) continue;
@@ -72,6 +78,27 @@ TEST(ballot_saves, no_snapshot_is_installed_during_a_save)
         EXPECT_EQ(replica_turn(late->replica, cluster->now), OK);
         sim_disk_settle(&late->disk);
     }
+    EXPECT_EQ(cluster->installs, 1);
+    cluster_end(cluster);
+}
+
+TEST(ballot_saves, a_transfer_that_waits_for_a_save_leaves_the_loop_idle)
+{
+    struct cluster *cluster = begin_with_late_node();
+    struct node *late = &cluster->nodes[2];
+    for (uint32_t i = 0; !replica_installing(late->replica); i++) {
+        EXPECT_LT(i, 5000);
+        cluster_tick(cluster);
+    }
+    sim_disk_settle(&late->disk);
+    store_set_ballot(late->store, store_term(late->store), store_voted_for(late->store));
+
+    for (uint32_t i = 0; i < 100; i++) {
+        cluster->now += 10;
+        EXPECT_EQ(replica_turn(late->replica, cluster->now), OK);
+        EXPECT_LT(cluster->now, replica_deadline(late->replica));
+    }
+    cluster_run(cluster, 5000);
     EXPECT_EQ(cluster->installs, 1);
     cluster_end(cluster);
 }
