@@ -42,5 +42,7 @@ void encrypted_disk_rewrite_tick(struct disk *disk, const struct encrypted_disk_
                                  uint64_t now_ms);
 /* Abandons the current file, and waits for the disk. @disk need not be encrypted. */
 void encrypted_disk_rewrite_stop(struct disk *disk);
+/* The same without blocking. Repeat it until the disk is idle both before and after the call. */
+void encrypted_disk_rewrite_cancel(struct disk *disk);
 
 #endif

@@ -303,9 +303,12 @@ static void begin_pass_if_due(struct rewrite *rewrite, const struct encrypted_di
     rewrite->step = STEP_LIST;
 }
 
-/* Stops without blocking: the lane first removes an unfinished copy. */
-static void wind_down(struct disk *disk, struct rewrite *rewrite)
+void encrypted_disk_rewrite_cancel(struct disk *disk)
 {
+    const struct wrapper *wrapper = disk->context;
+    if (!encrypted_disk_is_wrapper(disk) || wrapper->rewrite == NULL) return;
+
+    struct rewrite *rewrite = wrapper->rewrite;
     rewrite->credit = 0;
     if (rewrite->is_busy) return;
     if (rewrite->temporary[0] == 0) {
@@ -324,7 +327,7 @@ void encrypted_disk_rewrite_tick(struct disk *disk, const struct encrypted_disk_
     struct wrapper *wrapper = disk->context;
     CHECK(encrypted_disk_is_wrapper(disk));
     if (keyring_count(disk->keyring) == 1 || options->rate == 0) {
-        if (wrapper->rewrite != NULL) wind_down(disk, wrapper->rewrite);
+        encrypted_disk_rewrite_cancel(disk);
         return;
     }
     if (wrapper->rewrite == NULL) wrapper->rewrite = rewrite_create(wrapper, now_ms);

@@ -72,7 +72,7 @@ COLD bool store_drain(struct store *store, struct store *placeholder, bool is_cl
     if (is_closing) return true;
 
     if (!disk->is_idle(disk->context)) return false;
-    encrypted_disk_rewrite_stop(disk);
+    encrypted_disk_rewrite_cancel(disk);
     log_drain(&store->log);
     return disk->is_idle(disk->context);
 }

@@ -288,4 +288,11 @@ MUTANTS = [
         "",
         ["scenarios fallback.a_read_keeps_its_locks"],
     ),
+    (
+        "reopen: a re-encrypted copy is removed on the event loop",
+        "storage/encrypted_disk_rewrite.c",
+        "if (rewrite->temporary[0] == 0) {",
+        "if (true) {",
+        ["test_reencryption canceling"],
+    ),
 ]

@@ -119,6 +119,25 @@ TEST(reencryption, a_replacement_removal_or_rename_at_any_step_is_kept)
     }
 }
 
+TEST(reencryption, canceling_at_any_step_never_blocks_and_leaves_no_copy)
+{
+    for (uint32_t count = 0; count < 8; count++) {
+        begin_and_step(count);
+        sim.is_serving = true;
+        for (uint32_t i = 0; i < 3; i++) {
+            encrypted_disk_rewrite_cancel(disk);
+            sim_disk_settle(&sim);
+        }
+        encrypted_disk_rewrite_stop(disk); /* It has nothing left to remove. */
+        sim.is_serving = false;
+
+        disk_file copy = -1;
+        EXPECT_EQ(disk->open(disk->context, "rewrite.tmp", false, &copy), ERR_NOT_FOUND);
+        expect_file("file", slice_of(contents, SIZE));
+        sim_disk_close(&sim);
+    }
+}
+
 TEST(reencryption, a_power_cut_at_any_change_keeps_the_contents)
 {
     for (uint32_t i = 0; i < 24; i++) {
