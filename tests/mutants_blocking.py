@@ -9,6 +9,13 @@ MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
         ["scenarios slow_reads"],
     ),
     (
+        "blocking: reads keep their window while the event loop lags",
+        "node/server/host/host_lanes.c",
+        "op->lane == DISK_LANE_READ) host_scheduler_note_lag",
+        "op->lane == DISK_LANE_LOG) host_scheduler_note_lag",
+        ["test_host_scheduler a_loop_that"],
+    ),
+    (
         "blocking: a peer is welcomed before its start is recorded",
         "node/server/core_peer.c",
         "link->awaits_save = err == ERR_AGAIN;",

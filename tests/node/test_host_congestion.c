@@ -34,7 +34,7 @@ static struct outcome run(uint64_t latency_us, uint64_t iops, uint64_t count)
     const uint64_t begun_us = model.now_us;
     uint64_t latency_us_max = 0;
     for (uint64_t i = 0; i < count; i++) {
-        while (model.end - model.first < host_congestion_window(congestion)) {
+        while (model.end - model.first < host_congestion_window(congestion, model.now_us)) {
             if (model.free_us < model.now_us) model.free_us = model.now_us;
             model.reads[model.end % DEPTH_MAX] = (struct pending){
                 model.now_us, model.free_us + latency_us, (uint32_t)(model.end - model.first + 1)};
@@ -84,6 +84,37 @@ TEST(host_congestion, a_stall_at_the_start_of_a_burst_is_soon_forgotten)
     model.free_us = model.now_us + 100000;
     (void)run(1000, 3000, 600);
     expect_busy_with_short_queue(1000, 3000);
+}
+
+static uint32_t window_after_lag(uint64_t lag_us)
+{
+    host_congestion_note_lag(congestion, lag_us, model.now_us += lag_us);
+    return host_congestion_window(congestion, model.now_us);
+}
+
+TEST(host_congestion, the_window_is_minimal_while_an_event_loop_keeps_lagging)
+{
+    start();
+    (void)run(1000, 16000, 1000);
+    const uint32_t window = host_congestion_window(congestion, model.now_us);
+    EXPECT_LT(8, window);
+    for (uint32_t i = 0; i < 10; i++) EXPECT_EQ(window_after_lag(3000), window);
+    EXPECT_EQ(window_after_lag(100000), window);
+    for (uint32_t i = 0; i < 10; i++) EXPECT_EQ(window_after_lag(5000), HOST_CONGESTION_WINDOW_MIN);
+
+    model.now_us += 250000;
+    EXPECT_EQ(window_after_lag(5000), window);
+}
+
+TEST(host_congestion, a_lag_costs_no_reads_on_a_fast_device_or_a_much_slower_one)
+{
+    start();
+    (void)run(100, 200000, 1000);
+    for (uint32_t i = 0; i < 10; i++) EXPECT_LT(8, window_after_lag(9000));
+
+    start();
+    (void)run(10000, 2000, 1000);
+    for (uint32_t i = 0; i < 10; i++) EXPECT_LT(8, window_after_lag(9000));
 }
 
 static void write_log(uint32_t count, uint64_t size, uint64_t latency_us)

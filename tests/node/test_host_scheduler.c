@@ -13,7 +13,8 @@ static uint32_t op_count, done_count;
 static sem_t held;
 static _Atomic uint32_t request_count, overlap_count;
 
-/* An operation with an owner hangs until the test ends. A write makes one slow request. */
+/* An operation with an owner hangs until the test ends. A write makes one slow request, and the offset of a
+ * read is its latency in ms. */
 static enum err run_op(void *context, struct disk_op *op)
 {
     (void)context;
@@ -21,6 +22,11 @@ static enum err run_op(void *context, struct disk_op *op)
         op->size = host_scheduler_begin_request(op->size);
         if (++request_count > 1) overlap_count++;
         uv_sleep(2);
+    }
+    if (op->kind == DISK_READ && op->offset > 0) {
+        (void)host_scheduler_begin_request(op->size);
+        uv_sleep((unsigned)op->offset);
+        host_scheduler_end_request();
     }
     if (op->owner != NULL) (void)sem_wait(&held);
     if (op->kind == DISK_WRITE) {
@@ -80,6 +86,22 @@ TEST(host_scheduler, all_shards_share_one_bound)
     start();
     EXPECT_EQ(begin_reads(100, false), HOST_SCHEDULER_READERS_MAX);
     EXPECT_EQ(host_scheduler_stats()->queued_count, 50 - HOST_SCHEDULER_READERS_MAX);
+    stop();
+}
+
+TEST(host_scheduler, a_loop_that_takes_its_reads_late_narrows_the_window)
+{
+    const struct disk_op read = {.kind = DISK_READ, .size = 100, .offset = 1};
+    start();
+    /* The first reads measure the baseline, for which the window is minimal too. */
+    for (uint32_t i = 0; i < 20; i++) host_lanes_wait(&shards[0], submit(0, read));
+
+    for (uint32_t i = 0; host_scheduler_stats()->window != HOST_CONGESTION_WINDOW_MIN; i++) {
+        EXPECT_LT(i, 20);
+        const struct disk_op *op = submit(0, read);
+        uv_sleep(50);
+        host_lanes_wait(&shards[0], op);
+    }
     stop();
 }
 

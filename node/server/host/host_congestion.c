@@ -6,6 +6,10 @@
 #define TRUSTED_COUNT 4096u
 #define SUSPECT_COUNT 256u
 #define DRAIN_COUNT 4u /* Beyond the reads that are already outstanding. */
+/* On a faster device even the minimal window keeps the CPUs busy, and only makes each read costlier. */
+#define FAST_READ_US 500u
+#define LAG_HOLD_FACTOR 16u
+#define LAG_HOLD_US_MAX 250000u
 
 #define IDLE_US 2000000u
 #define FAST_PIECE_US 1000u
@@ -60,10 +64,23 @@ static bool note_foreground(struct host_congestion *congestion, uint64_t latency
     return is_slow;
 }
 
-uint32_t host_congestion_window(const struct host_congestion *congestion)
+uint32_t host_congestion_window(const struct host_congestion *congestion, uint64_t now_us)
 {
-    return congestion->drain_count > 0 ? HOST_CONGESTION_WINDOW_MIN
-                                       : (uint32_t)(congestion->window / SCALE);
+    const bool is_lagging = congestion->is_lag_repeated && now_us < congestion->lag_end_us;
+    return congestion->drain_count > 0 || is_lagging ? HOST_CONGESTION_WINDOW_MIN
+                                                     : (uint32_t)(congestion->window / SCALE);
+}
+
+/* A single long iteration is no overload, and neither is a lag that is short beside the device's latency. */
+void host_congestion_note_lag(struct host_congestion *congestion, uint64_t lag_us, uint64_t now_us)
+{
+    const uint64_t baseline_us = congestion->read_baseline_us;
+    if (baseline_us < FAST_READ_US) return;
+    if (lag_us < HOST_CONGESTION_LAG_US_MIN || lag_us < 2 * baseline_us) return;
+
+    const uint64_t end_us = now_us + clamp(LAG_HOLD_FACTOR * lag_us, 0, LAG_HOLD_US_MAX);
+    congestion->is_lag_repeated = now_us < congestion->lag_end_us;
+    if (end_us > congestion->lag_end_us) congestion->lag_end_us = end_us;
 }
 
 /* A baseline that is too high would sustain itself, because it allows a queue that hides the true latency. So the

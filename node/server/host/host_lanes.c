@@ -48,9 +48,10 @@ static void lower_io_priority(void)
     (void)syscall(SYS_ioprio_set, this_thread, 0, lowest_best_effort);
 }
 
-static void lane_complete(struct host_lane *lane, struct disk_op *op)
+static void lane_complete(struct host_lane *lane, struct disk_op *op, uint64_t now_us)
 {
     (void)pthread_mutex_lock(&lane->mutex);
+    if (lane->complete.first == NULL) lane->completed_us = now_us;
     host_lanes_enqueue(&lane->complete, op);
     const bool is_awaited = lane->is_awaited;
     lane->is_awaited = false;
@@ -69,7 +70,7 @@ static void execute(struct host_lanes *lanes, struct disk_op *op)
     host_watchdog_set(HOST_IDLE);
 
     const struct disk_op finished = *op;
-    lane_complete(&lanes->list[op->lane], op);
+    lane_complete(&lanes->list[op->lane], op, started_ns / 1000 + finished.elapsed_us);
     if (finished.lane == DISK_LANE_LOG && finished.kind == DISK_WRITE)
         host_scheduler_note_log_write(finished.data.size, finished.elapsed_us);
 }
@@ -141,8 +142,10 @@ static bool lane_report(struct host_lane *lane, const struct disk_op *awaited)
     if (lane->open_count == 0) return false;
     (void)pthread_mutex_lock(&lane->mutex);
     struct disk_op *op = lane->complete.first;
+    const uint64_t completed_us = lane->completed_us;
     lane->complete.first = NULL;
     (void)pthread_mutex_unlock(&lane->mutex);
+    if (op != NULL && op->lane == DISK_LANE_READ) host_scheduler_note_lag(completed_us);
     while (op != NULL) {
         struct disk_op *next = op->next; /* done may submit the operation again */
         if (op == awaited) found = true;

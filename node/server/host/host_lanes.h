@@ -34,6 +34,7 @@ struct host_lane {
     pthread_mutex_t mutex; /* guards the fields below */
     struct host_queue queued;
     struct host_queue complete; /* completed operations, not yet reported */
+    uint64_t completed_us;      /* when the oldest of them completed */
     bool is_awaited;            /* the main thread sleeps in host_lanes_wait() */
 };
 

@@ -102,7 +102,7 @@ static bool may_start(enum io_class kind)
     if (kind == CLASS_SHORT) {
         return count < HOST_CONGESTION_WINDOW_MIN ||
                scheduler.running_cost + host_congestion_cost(op->size) <=
-                   host_congestion_window(&scheduler.congestion);
+                   host_congestion_window(&scheduler.congestion, clock_us());
     }
     if (kind == CLASS_PROBE || count < CONTENDED_LONG_READS_MAX) return true;
     return count < scheduler.worker_count_max / READERS_PER_LONG_READ &&
@@ -137,9 +137,10 @@ static void release(struct worker *worker)
 
     /* Threads reach the device in any order, so only the completions show how long the queue was. */
     scheduler.completed_cost += host_congestion_cost(current.size);
+    const uint64_t now_us = current.begun_us + current.latency_us;
     host_congestion_note_read(congestion, scheduler.completed_cost - worker->completed_cost,
-                              current.latency_us, current.begun_us + current.latency_us);
-    scheduler.stats.window = host_congestion_window(congestion);
+                              current.latency_us, now_us);
+    scheduler.stats.window = host_congestion_window(congestion, now_us);
     scheduler.stats.baseline_us = congestion->read_baseline_us;
 }
 
@@ -205,6 +206,15 @@ void host_scheduler_submit(struct host_reader *reader, struct disk_op *op)
     host_flows_push(&scheduler.queues[class_of(op)], reader, op);
     scheduler.stats.queued_count++;
     dispatch_and_unlock();
+}
+
+void host_scheduler_note_lag(uint64_t completed_us)
+{
+    const uint64_t now_us = clock_us();
+    if (now_us < completed_us + HOST_CONGESTION_LAG_US_MIN) return;
+    lock();
+    host_congestion_note_lag(&scheduler.congestion, now_us - completed_us, now_us);
+    unlock();
 }
 
 bool host_scheduler_is_queued(const struct host_reader *reader, const struct disk_op *op)
@@ -320,7 +330,7 @@ bool host_scheduler_attach(void)
         host_congestion_init(&scheduler.congestion);
         for (uint32_t i = 0; i < CLASS_QUEUE_COUNT; i++) host_flows_init(&scheduler.queues[i]);
         list_init(&scheduler.waiters);
-        scheduler.stats.window = host_congestion_window(&scheduler.congestion);
+        scheduler.stats.window = host_congestion_window(&scheduler.congestion, 0);
         scheduler.stats.baseline_us = 0;
     }
     const bool has_worker = scheduler.worker_count > 0 || add_worker();

@@ -30,6 +30,8 @@ void host_scheduler_limit_threads(void);
 
 /* Keeps @op, of DISK_LANE_READ, until it is run. */
 void host_scheduler_submit(struct host_reader *reader, struct disk_op *op);
+/* Call when an event loop takes its completed reads, with the time at which the oldest one completed. */
+void host_scheduler_note_lag(uint64_t completed_us);
 bool host_scheduler_is_queued(const struct host_reader *reader, const struct disk_op *op);
 
 /* Declares that the calling thread runs the operations of @lane. */
