@@ -440,7 +440,8 @@ static void check_changes(struct sim *sim)
 void sim_once_check(struct sim *sim)
 {
     struct sim_once *once = &sim->once;
-    qsort(once->answers, once->answer_count, sizeof *once->answers, by_number);
+    if (once->answer_count > 0)
+        qsort(once->answers, once->answer_count, sizeof *once->answers, by_number);
     for (uint64_t i = 1; i < once->answer_count && sim->clients.flush_count == 0; i++) {
         if (once->answers[i - 1] != once->answers[i]) continue;
         sim_fail(sim, "two sequences were answered %" PRId64, once->answers[i]);
