@@ -106,7 +106,7 @@ static inline enum err read_frame(struct peers *peers, struct link *link, struct
     const struct slice input = slice_of(link->in.data + link->in_start,
                                         link->in.size - link->in_start);
     enum err err = wire_decode(input, frame, &size);
-    /* A stranger may not make us collect a big frame. */
+    /* An unauthenticated peer must not make us buffer a large frame. */
     if (err == ERR_MORE && link->from == 0 && input.size > HANDSHAKE_FRAME_SIZE_MAX)
         err = ERR_CORRUPT;
     if (err == ERR_MORE) return ERR_MORE;

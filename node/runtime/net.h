@@ -124,8 +124,8 @@ struct net {
     /* Stops the core if it runs, and deletes its directory. A crash leaves all of the directory or none. */
     void (*shard_delete)(void *context, uint8_t id);
     enum net_shard_state (*shard_state)(void *context, uint8_t id);
-    /* Stops the core, and keeps its directory. If it @waits, the core has ended when this returns. */
-    void (*shard_stop)(void *context, uint8_t id, bool waits);
+    /* Stops the core, and keeps its directory. Does not wait for it. */
+    void (*shard_stop)(void *context, uint8_t id);
     struct ceiling *ceiling; /* The same for all cores. May be NULL if there is only one. */
     const struct exit_history *exits;     /* The same for all cores. May be NULL. */
     uint32_t (*stuck_thread_count)(void); /* Of the whole process. May be NULL. */

@@ -69,10 +69,10 @@ static void shard_delete(void *context, uint8_t id)
     schedule(node);
 }
 
-static void shard_stop(void *context, uint8_t id, bool waits)
+static void shard_stop(void *context, uint8_t id)
 {
     struct sim_node *node = sibling(context, id);
-    if (waits || node->core == NULL) {
+    if (node->core == NULL) {
         sim_end_core(node->sim, node, false);
     } else {
         core_stop(node->core, sim_node_now_ms(node));

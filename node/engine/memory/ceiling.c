@@ -339,8 +339,10 @@ static enum err refuse(struct shard *shard, struct ceiling *ceiling,
     const uint8_t victim = ceiling_choose_victim(ceiling, UINT64_MAX);
     if (shard->id != 0) {
         note_stop(shard->core, shard->id, CEILING_TOO_BIG, startup->size_max, size);
+    } else if (ceiling_is_stopping(shard->core)) {
+        return ERR_AGAIN;
     } else if (victim != 0 && size <= startup->node_size_max) {
-        ceiling_stop(shard->core, victim, true);
+        ceiling_stop(shard->core, victim);
         return ERR_AGAIN;
     }
     return explain(shard->config, size + ceiling_total_size(ceiling), message);
@@ -427,12 +429,22 @@ uint8_t ceiling_choose_victim(const struct ceiling *ceiling, uint64_t candidates
     return victim;
 }
 
-void ceiling_stop(struct core *core, uint8_t id, bool waits)
+void ceiling_stop(struct core *core, uint8_t id)
 {
     const struct net *net = core->net;
     const uint64_t size = net->ceiling->sizes[id];
     note_stop(core, id, CEILING_OUTGROWN, size, size);
-    net->shard_stop(net->context, id, waits);
+    net->shard_stop(net->context, id);
+}
+
+bool ceiling_is_stopping(const struct core *core)
+{
+    const struct ceiling *ceiling = ceiling_of(core);
+    for (uint32_t id = 1; ceiling != NULL && id < SHARDS_MAX; id++) {
+        if (ceiling->replicas[id].stop != CEILING_NOT_STOPPED && ceiling->sizes[id] != 0)
+            return true;
+    }
+    return false;
 }
 
 bool ceiling_may_retry(const struct core *core, uint32_t id)

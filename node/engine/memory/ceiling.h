@@ -111,7 +111,9 @@ uint64_t ceiling_other_size(const struct shard *shard);
  * 0: none. */
 uint8_t ceiling_choose_victim(const struct ceiling *ceiling, uint64_t candidates);
 /* Stops the running replica @id; see net.shard_stop. */
-void ceiling_stop(struct core *core, uint8_t id, bool waits);
+void ceiling_stop(struct core *core, uint8_t id);
+/* True while a replica that was stopped still holds its memory. */
+bool ceiling_is_stopping(const struct core *core);
 /* True if enough memory has been freed or added since replica @id was stopped. */
 bool ceiling_may_retry(const struct core *core, uint32_t id);
 /* If replica @id is paused or stopped, writes why and what to do, and returns true. */

@@ -18,7 +18,7 @@ struct shard_load {
 
 void shard_begin_load(struct shard *shard, struct shard_load *load);
 /* Takes the store if store_open() has returned @err OK. It replaces a placeholder, and the suspended replica is
- * destroyed. ERR_AGAIN: memory was freed for another attempt. */
+ * destroyed. ERR_AGAIN: another replica stops to free memory for another attempt. */
 enum err shard_end_load(struct shard *shard, struct shard_load *load, enum err err, char *message);
 /* The first entry of a log: who the members are. */
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,

@@ -1,5 +1,6 @@
 #include "node/replication/repair/reopen.h"
 
+#include "node/engine/memory/ceiling.h"
 #include "node/engine/run/shard_run.h"
 #include "node/replication/repair/integrity.h"
 #include "node/runtime/fiber.h"
@@ -104,6 +105,16 @@ static enum err load_store(void *argument)
     return err;
 }
 
+/* The other replicas start after shard 0, so only a reopen can have stopped one. */
+static void await_memory(const struct shard *shard)
+{
+    const struct reopen *reopen = &shard->integrity->reopen;
+    while (ceiling_is_stopping(shard->core) && !reopen->is_canceled) {
+        CHECK(reopen_is_active(reopen));
+        fiber_pause(reopen->fiber);
+    }
+}
+
 enum err reopen_load_store(struct shard *shard, struct damage_fault *fault, char *message)
 {
     const struct reopen *reopen = &shard->integrity->reopen;
@@ -116,6 +127,7 @@ enum err reopen_load_store(struct shard *shard, struct damage_fault *fault, char
         if (err != OK && reopen->is_canceled) err = ERR_CLOSED;
         err = shard_end_load(shard, &loading.load, err, message);
         *fault = loading.load.fault;
+        if (err == ERR_AGAIN) await_memory(shard);
     }
     return reopen->is_canceled ? ERR_CLOSED : err;
 }

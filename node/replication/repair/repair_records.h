@@ -4,7 +4,7 @@
  * no store and no replica yet. It does not vote, campaign, serve or acknowledge; it only talks to the other nodes,
  * leader or not, asks them for the records of one damaged group after the other, and answers the same question from
  * what is sound in its own log. So nodes that are damaged in different places repair each other. When all groups are
- * rebuilt the files are replaced and the start begins anew; nothing was lost then, and the node has all its rights.
+ * rebuilt the files are replaced and startup is repeated; nothing was lost then, and the node has all its rights.
  *
  * What nobody has cannot be repaired. While somebody leads, the node then begins a quarantine, as for any other loss;
  * otherwise a quarantine would help nobody, and it stays as it is until somebody comes who has it, or who leads.
@@ -83,7 +83,7 @@ enum err repair_records_receive(struct shard *shard, const struct wire_frame *fr
 void repair_records_tick(struct shard *shard, uint64_t now_ms);
 /* A fragment of a large answer of node @from arrived: it is at work, however long that takes. */
 void repair_records_note_piece(struct shard *shard, uint64_t from, uint64_t now_ms);
-/* Once a turn while there is a log to repair. OK: it is over; the start begins anew. ERR_AGAIN: not yet. */
+/* Once a turn while there is a log to repair. OK: it is over; repeat the startup. ERR_AGAIN: not yet. */
 enum err repair_records_turn(struct shard *shard, uint64_t now_ms);
 /* After a start that succeeded: what was kept of the damaged groups goes. */
 void repair_records_clean(struct shard *shard);

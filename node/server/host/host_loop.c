@@ -146,10 +146,10 @@ static void net_shard_delete(void *context, uint8_t id)
     host_shards_delete(&host->shards, id);
 }
 
-static void net_shard_stop(void *context, uint8_t id, bool waits)
+static void net_shard_stop(void *context, uint8_t id)
 {
     struct host *host = context;
-    host_shards_stop_one(&host->shards, id, waits);
+    host_shards_stop_one(&host->shards, id);
 }
 
 static enum net_shard_state net_shard_state(void *context, uint8_t id)

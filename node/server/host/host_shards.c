@@ -118,18 +118,12 @@ void host_shards_start(struct host_shards *shards, const struct net_shard *repli
     shared->ceiling.replicas[id].stop = CEILING_NO_RESOURCES;
 }
 
-void host_shards_stop_one(struct host_shards *shards, uint8_t id, bool waits)
+void host_shards_stop_one(struct host_shards *shards, uint8_t id)
 {
     const struct host_shards_slot *slot = &shards->slots[id];
     if (slot->shard == NULL) return;
     slot->shard->is_cancelled = true;
     send_mail(shards, id, HOST_MAIL_STOP, NULL);
-    /* The core bounds each stage of its stop. */
-    while (waits && slot->shard != NULL) {
-        host_watchdog_note_progress(); /* That thread is watched itself. */
-        uv_sleep(CLOSE_STEP_MS);
-        host_shards_tick(shards);
-    }
 }
 
 void host_shards_delete(struct host_shards *shards, uint8_t id)

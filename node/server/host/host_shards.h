@@ -32,7 +32,7 @@ enum err host_shards_open(struct host_shards *shards, struct host_core *first, c
  * NET_SHARD_RUNNING is not started again, and nothing is started once the node stops. */
 void host_shards_start(struct host_shards *shards, const struct net_shard *replica);
 void host_shards_delete(struct host_shards *shards, uint8_t id);
-void host_shards_stop_one(struct host_shards *shards, uint8_t id, bool waits);
+void host_shards_stop_one(struct host_shards *shards, uint8_t id);
 enum net_shard_state host_shards_state(const struct host_shards *shards, uint8_t id);
 /* Call regularly, and at once if is_starting. Joins the threads that have ended, and passes on new certificates. */
 void host_shards_tick(struct host_shards *shards);

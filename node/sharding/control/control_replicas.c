@@ -247,6 +247,7 @@ static bool is_dispensable(struct core *core, uint32_t shard, bool can_serve)
 
 static uint8_t choose_victim(struct core *core, const struct ceiling *ceiling)
 {
+    if (ceiling_is_stopping(core)) return 0; /* The last victim may free enough. */
     const bool is_first_stuck = ceiling->replicas[0].pause == CEILING_STUCK;
     const bool is_forced = ceiling_is_exceeded(core) ||
                            (is_first_stuck && peers_other_voters(core->peers) == 0);
@@ -255,8 +256,6 @@ static uint8_t choose_victim(struct core *core, const struct ceiling *ceiling)
     for (uint32_t id = 1; id < SHARDS_MAX; id++) {
         const struct ceiling_replica *replica = &ceiling->replicas[id];
         const bool is_stuck = replica->pause == CEILING_STUCK;
-        /* One at a time: the last victim may free enough. */
-        if (replica->stop != CEILING_NOT_STOPPED && ceiling->sizes[id] != 0) return 0;
         is_short |= is_stuck;
         if (is_forced || !replica->is_voter ||
             ((is_stuck || is_first_stuck) && is_dispensable(core, id, !is_stuck)))
@@ -274,8 +273,7 @@ static void stop_victim(struct core *core, struct ceiling *ceiling)
                              : ceiling_is_settling(ceiling)       ? SETTLE_MS_MAX
                              : ceiling->replicas[victim].is_voter ? VOTER_STOP_MS
                                                                   : JOINER_STOP_MS;
-    if (victim != 0 && core->now_ms >= ceiling->victim_ms + wait_ms)
-        ceiling_stop(core, victim, false);
+    if (victim != 0 && core->now_ms >= ceiling->victim_ms + wait_ms) ceiling_stop(core, victim);
 }
 
 static bool may_restart(struct core *core, uint8_t shard, const struct ceiling_replica *replica)
