@@ -4,6 +4,8 @@ UNIT = ["test_packed_tombstones"]
 MIXED = ["sim --mixed"]
 
 MUTANTS = [
+    ("packed tombstones: a budget counts the covered blocks", "node/engine/memory/budget_size.c",
+     "{ELEMENT_SCORE, ELEMENT_SCORE_BLOCK, ELEMENT_SCORE_MASK};", "{ELEMENT_SCORE};", UNIT),
     ("packed tombstones: the purge leaves a name in its block", "node/engine/gc/purge.c",
      "mask_entry(purge, name_place);", "if (is_long) mask_entry(purge, name_place);", MIXED),
     ("packed tombstones: the rank of a bound ignores the blocks", "node/types/collection_tombstones.c",

@@ -1,6 +1,7 @@
 /* Range tombstones of sorted sets with keyed blocks, and scans during a purge. */
 #include <inttypes.h>
 
+#include "node/engine/memory/budget_size.h"
 #include "storage/base/prng.h"
 #include "storage/format/keyed_block.h"
 #include "tests/node/turn_fixture.h"
@@ -101,6 +102,23 @@ TEST(packed_tombstones, a_cold_removal_reads_two_blocks_and_logs_four_effects)
         assert_true(keydir_count(subkeys()) <= count);
     }
     EXPECT_TEXT(ask("zrange z 999 1000\r\nzscore z 3999"), "*2 $3 999 $4 4000 $-1 ");
+    end_without_garbage();
+}
+
+TEST(packed_tombstones, a_budget_does_not_count_what_the_purge_will_free)
+{
+    begin_with_numbers(6000, 64);
+    const uint64_t full_size = budget_measure(shard(), 0).size;
+    delay_purge(5000);
+    EXPECT_TEXT(ask("zremrangebyrank z 500 5499"), ":5000 ");
+    EXPECT_TRUE(is_purging());
+    const uint64_t size = budget_measure(shard(), 0).size;
+
+    delay_purge(0);
+    for (uint32_t turns = 0; is_purging(); turns++, turn()) assert_true(turns < 20000);
+    const uint64_t purged_size = budget_stored_size(shard(), 0);
+    EXPECT_LT(purged_size, full_size * 3 / 4);
+    assert_in_range(size, purged_size * 9 / 10, purged_size * 11 / 10);
     end_without_garbage();
 }
 

@@ -120,11 +120,22 @@ static void add_member(struct tally *tally, const struct keydir_entry *score, ui
     tally->cost.size += weight * SCORE_EXTRA_SIZE;
 }
 
-static uint64_t member_rank(struct tally *tally, uint64_t bound_rank)
+static uint64_t rank_of_bound(struct tally *tally, uint64_t bound_rank, uint8_t section)
 {
     struct keydir_cursor cursor;
     const struct slice bound = keydir_entry_key(keydir_at(tally->subkeys, bound_rank, &cursor));
-    return keydir_rank(tally->subkeys, element_key_in(&tally->key, bound, ELEMENT_SCORE));
+    return keydir_rank(tally->subkeys, element_key_in(&tally->key, bound, section));
+}
+
+/* The purge frees the covered SCORE blocks. The NAME blocks count until the packer rewrites them. */
+static void add_tombstone(struct tally *tally, uint64_t bound_rank, uint64_t weight)
+{
+    static const uint8_t sections[] = {ELEMENT_SCORE, ELEMENT_SCORE_BLOCK, ELEMENT_SCORE_MASK};
+    for (uint32_t i = 0; i < sizeof sections; i++) {
+        const uint64_t low = rank_of_bound(tally, bound_rank, sections[i]);
+        const uint64_t high = rank_of_bound(tally, bound_rank + 1, sections[i]);
+        add_range(tally, low, high, weight, sections[i] == ELEMENT_SCORE ? add_member : add_entry);
+    }
 }
 
 static void add_tombstones(struct tally *tally, const uint8_t *id, uint64_t weight)
@@ -135,9 +146,7 @@ static void add_tombstones(struct tally *tally, const uint8_t *id, uint64_t weig
     add_range(tally, first, end, weight, add_entry);
     for (uint64_t i = 0, pair = 0; i < TASK_SAMPLES; i++) {
         const uint64_t count = weight_of((end - first) / 2, TASK_SAMPLES, i, &pair);
-        if (count == 0) continue;
-        const uint64_t low = member_rank(tally, first + 2 * pair);
-        add_range(tally, low, member_rank(tally, first + 2 * pair + 1), weight * count, add_member);
+        if (count > 0) add_tombstone(tally, first + 2 * pair, weight * count);
     }
 }
 
