@@ -50,4 +50,11 @@ MUTANTS: list[tuple[str, str, str, str, list[str]]] = [
         "",
         ["test_flushes reply_waits"],
     ),
+    (
+        "blocking: a membership change is appended without log space",
+        "raft/replica.c",
+        "if (store_nospace(store) && store_room(store) < replica->scratch.size",
+        "if (false && store_room(store) < replica->scratch.size",
+        ["test_change a_leader_without"],
+    ),
 ]

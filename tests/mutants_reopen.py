@@ -71,4 +71,11 @@ MUTANTS = [
         "{}",
         ["scenarios reopen.a_quarantine_is_noted"],
     ),
+    (
+        "reopen: a long load counts as a stuck search rebuild",
+        "node/search/indexer_rebuild.c",
+        " || store_is_placeholder(shard->store))",
+        ")",
+        ["scenarios reopen.a_long_load"],
+    ),
 ]

@@ -45,6 +45,27 @@ TEST(change, a_blank_node_joins_as_stand_by_and_becomes_a_voter)
     cluster_end(cluster);
 }
 
+TEST(change, a_leader_without_log_space_does_not_append_it)
+{
+    struct cluster *cluster = cluster_start(3, 3, 32);
+    const uint32_t leader = cluster_elect(cluster);
+    struct node *node = &cluster->nodes[leader];
+    uint64_t index = 0;
+    node->disk.capacity = 0;
+    for (uint32_t i = 0; cluster_submit(cluster, leader, 8, &index) == OK; i++) {
+        EXPECT_LT(i, 1000);
+        cluster_run(cluster, 20);
+    }
+    EXPECT_TRUE(store_nospace(node->store));
+
+    EXPECT_EQ(cluster_change(cluster, leader, (leader + 1) % 3, GUARD_STANDBY), ERR_AGAIN);
+    EXPECT_EQ(store_last_index(node->store), index);
+    node->disk.capacity = UINT64_MAX;
+    cluster_run(cluster, 3000);
+    EXPECT_EQ(cluster_change(cluster, leader, (leader + 1) % 3, GUARD_STANDBY), OK);
+    cluster_end(cluster);
+}
+
 /* Adds @member to the members that @leader knows. */
 static enum err submit_with(struct cluster *cluster, uint32_t leader, struct guard_member member)
 {

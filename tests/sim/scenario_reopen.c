@@ -194,6 +194,20 @@ TEST(reopen, a_quarantine_is_noted_on_a_full_disk)
     end(sim, node, 1);
 }
 
+TEST(reopen, a_long_load_is_no_stuck_search_rebuild)
+{
+    struct sim *sim;
+    const uint32_t node = begin(&sim, 41);
+    restart_replica(sim, node);
+    sim->nodes[node].disk.call_delay = 12000 * SIM_MS;
+    for (uint32_t i = 0; i < 120; i++) {
+        sim_run_for(sim, 100);
+        EXPECT_TRUE(is_reopening(sim, node));
+        EXPECT_TRUE(sim->nodes[node].core->peers->self_search != PEER_SEARCH_UNUSABLE);
+    }
+    end(sim, node, 1);
+}
+
 TEST(reopen, users_stay_in_force)
 {
     struct sim *sim;
