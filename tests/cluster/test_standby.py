@@ -123,7 +123,7 @@ class Standby(MirrorTest):
         self.assertEqual(revision, self.theirs.call("KV.GET", "string1"))
 
     def test_a_new_copy_skips_equal_keys_and_needs_no_spare_memory(self):
-        self.prepare()
+        self.prepare(standby_options={"block_entries": 0})  # Packing would make room.
         run(self.ours, (("SADD", "large", *range(first, first + 10_000)) for first in range(0, 40_000, 10_000)))
         self.follow()
         self.catch_up(self.follower, self.ours, self.theirs)
