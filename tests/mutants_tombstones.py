@@ -5,7 +5,11 @@ MIXED = ["sim --mixed"]
 
 MUTANTS = [
     ("packed tombstones: a budget counts the covered blocks", "node/engine/memory/budget_size.c",
-     "{ELEMENT_SCORE, ELEMENT_SCORE_BLOCK, ELEMENT_SCORE_MASK};", "{ELEMENT_SCORE};", UNIT),
+     "{ELEMENT_SCORE, ELEMENT_SCORE_BLOCK};", "{ELEMENT_SCORE};", UNIT),
+    ("packed budgets: removed entries count", "node/engine/memory/budget_size.c",
+     "space_has_elements(space) ? keydir_removed_size(keys) : 0", "0", ["test_packing a_full_budget"]),
+    ("packed budgets: a load separates masks from their blocks", "storage/index/keydir.c",
+     "if (keydir_blocks_may_pair(key)) key =", "if (false) key =", ["test_keydir_blocks"]),
     ("packed tombstones: the purge leaves a name in its block", "node/engine/gc/purge.c",
      "mask_entry(purge, name_place);", "if (is_long) mask_entry(purge, name_place);", MIXED),
     ("packed tombstones: the rank of a bound ignores the blocks", "node/types/collection_tombstones.c",

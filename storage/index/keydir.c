@@ -11,6 +11,7 @@
 #include "storage/index/btree.h"
 #include "storage/index/due.h"
 #include "storage/index/hashdir.h"
+#include "storage/index/keydir_blocks.h"
 #include "storage/index/keydir_entry.h"
 #include "storage/index/keydir_inner.h"
 #include "storage/index/keysort.h"
@@ -117,7 +118,7 @@ void keydir_destroy(struct keydir *keydir)
 NOINLINE void keydir_clear(struct keydir *keydir)
 {
     keydir->hash = 0;
-    keydir->data_size = 0;
+    keydir->data_size = keydir->removed_size = 0;
     keydir->rehash_sum = 0; /* Wherever its cursor stands, nothing is before it. */
     keydir->reserved = (struct keydir_reserved){0};
     keydir->due = (struct due){0};
@@ -168,6 +169,11 @@ struct keydir_reserved keydir_reserved(const struct keydir *keydir)
 uint64_t keydir_data_size(const struct keydir *keydir)
 {
     return keydir->data_size;
+}
+
+uint64_t keydir_removed_size(const struct keydir *keydir)
+{
+    return keydir->removed_size;
 }
 
 uint64_t keydir_memory(const struct keydir *keydir)
@@ -458,6 +464,16 @@ static void count_reserved(struct keydir *keydir, const struct keydir_entry *ent
     keydir->reserved.size += is_new ? entry->value_size : 0 - (uint64_t)entry->value_size;
 }
 
+/* Call with a @sign of -1 before @entry is changed or removed, and with 1 after it is changed or added. */
+static NOINLINE void count_removed(struct keydir *keydir, const struct keydir_entry *entry,
+                                   int sign)
+{
+    struct keyed_block_key copy;
+    const uint64_t size = keydir_blocks_removed_size(
+        keydir, keydir_blocks_block_key(keydir_entry_key(entry), &copy));
+    keydir->removed_size += sign > 0 ? size : 0 - size;
+}
+
 static FLATTEN NOINLINE void insert(struct keydir *keydir, uint64_t hash,
                                     const struct content *content)
 {
@@ -470,6 +486,7 @@ static FLATTEN NOINLINE void insert(struct keydir *keydir, uint64_t hash,
     } else {
         keydir->data_size += key.size + content->value.size;
     }
+    if (keydir_blocks_may_pair(key)) count_removed(keydir, slab_at(&keydir->slab, ref), 1);
     due_changed(&keydir->due, key, content->expiry_ms, 1);
     if (keydir->bulk != NULL) return;
     btree_insert(&keydir->by_key, ref);
@@ -505,7 +522,10 @@ void keydir_put_hashed(struct keydir *keydir, uint64_t hash, struct slice key, s
     const bool is_reserved = reserved_key(key); /* It may borrow from the entry. */
     if (is_reserved) count_reserved(keydir, entry, -1);
     if (!is_reserved) keydir->data_size += value.size - entry->value_size;
+    const bool may_pair = keydir_blocks_may_pair(key);
+    if (may_pair) count_removed(keydir, entry, -1);
     entry = update(keydir, hash, slot, entry, &content);
+    if (may_pair) count_removed(keydir, entry, 1);
     if (is_reserved) count_reserved(keydir, entry, 1);
 }
 
@@ -555,6 +575,7 @@ FLATTEN NOINLINE bool keydir_remove_hashed(struct keydir *keydir, uint64_t hash,
     } else {
         keydir->data_size -= key.size + entry->value_size;
     }
+    if (keydir_blocks_may_pair(key)) count_removed(keydir, entry, -1);
     due_changed(&keydir->due, key, keydir_entry_expiry(entry), -1);
     hashdir_remove(&keydir->dir, hash, slot);
     if (keydir->bulk == NULL) hashdir_trim(&keydir->dir);
@@ -590,6 +611,9 @@ void keydir_bulk_begin(struct keydir *keydir, uint64_t expected)
 
 uint32_t keydir_partition(const struct keydir *keydir, struct slice key, uint32_t count)
 {
+    /* A mask stays with its block, for count_removed(). */
+    struct keyed_block_key copy;
+    if (keydir_blocks_may_pair(key)) key = keydir_blocks_block_key(key, &copy);
     /* The upper half of the hash is the place in the table, which is to be filled evenly. */
     return (uint32_t)(hashdir_hash(&keydir->dir, key) & UINT32_MAX) % count;
 }
@@ -634,6 +658,7 @@ static void take_part(struct keydir *keydir, struct keydir *part)
     bulk->list_count++;
     keydir->hash += part->hash;
     keydir->data_size += part->data_size;
+    keydir->removed_size += part->removed_size;
     keydir->reserved.count += part->reserved.count;
     keydir->reserved.pin_count += part->reserved.pin_count;
     keydir->reserved.size += part->reserved.size;
@@ -691,6 +716,7 @@ void keydir_check(const struct keydir *keydir)
     uint64_t size = 0;
     uint64_t hash = 0;
     uint64_t data_size = 0;
+    uint64_t removed_size = 0;
     struct keydir_reserved reserved = {0};
     hashdir_check(&keydir->dir);
     btree_check(&keydir->by_key);
@@ -707,6 +733,7 @@ void keydir_check(const struct keydir *keydir)
         hash += digest(entry, digest_key(keydir_entry_key(entry)));
         if (!reserved_key(keydir_entry_key(entry)))
             data_size += keydir_entry_key(entry).size + entry->value_size;
+        removed_size += keydir_blocks_removed_size(keydir, keydir_entry_key(entry));
         reserved.count += reserved_key(keydir_entry_key(entry));
         reserved.pin_count += reserved_is_pin(keydir_entry_key(entry));
         reserved.size += reserved_key(keydir_entry_key(entry)) ? entry->value_size : 0;
@@ -715,6 +742,7 @@ void keydir_check(const struct keydir *keydir)
     CHECK(reserved.pin_count == keydir->reserved.pin_count);
     CHECK(reserved.size == keydir->reserved.size);
     CHECK(data_size == keydir->data_size);
+    CHECK(removed_size == keydir->removed_size);
     CHECK(hash == keydir->hash);
     CHECK(expiring == keydir->by_expiry.count);
     size += keydir->dir.further_count * sizeof(struct hashdir_further);

@@ -75,6 +75,8 @@ struct keydir_reserved {
 struct keydir_reserved keydir_reserved(const struct keydir *keydir);
 /* Bytes of the visible keys and of their values as stored. Equal on all nodes. */
 uint64_t keydir_data_size(const struct keydir *keydir);
+/* In a space of elements: the part of that which removed entries take in blocks (keydir_blocks.h). */
+uint64_t keydir_removed_size(const struct keydir *keydir);
 /* Of the visible ones: those that are gone at @now. */
 uint64_t keydir_due(struct keydir *keydir, struct moment now);
 uint64_t keydir_memory(const struct keydir *keydir); /* bytes of all entries and structures */

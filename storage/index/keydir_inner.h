@@ -17,6 +17,7 @@ struct keydir {
     struct bulk *bulk;      /* Between the begin and the end of a bulk load; else NULL. */
     uint64_t hash;          /* keydir_hash. */
     uint64_t data_size;     /* keydir_data_size. */
+    uint64_t removed_size;  /* keydir_removed_size. */
     struct keydir_reserved reserved;
     struct due due;
     bool is_rehashing;

@@ -105,7 +105,7 @@ TEST(packed_tombstones, a_cold_removal_reads_two_blocks_and_logs_four_effects)
     end_without_garbage();
 }
 
-TEST(packed_tombstones, a_budget_does_not_count_what_the_purge_will_free)
+TEST(packed_tombstones, a_budget_counts_no_removed_member_during_or_after_the_purge)
 {
     begin_with_numbers(6000, 64);
     const uint64_t full_size = budget_measure(shard(), 0).size;
@@ -117,8 +117,8 @@ TEST(packed_tombstones, a_budget_does_not_count_what_the_purge_will_free)
     delay_purge(0);
     for (uint32_t turns = 0; is_purging(); turns++, turn()) assert_true(turns < 20000);
     const uint64_t purged_size = budget_stored_size(shard(), 0);
-    EXPECT_LT(purged_size, full_size * 3 / 4);
-    assert_in_range(size, purged_size * 9 / 10, purged_size * 11 / 10);
+    assert_in_range(size, full_size / 8, full_size / 3);
+    assert_in_range(purged_size, full_size / 8, full_size / 4);
     end_without_garbage();
 }
 

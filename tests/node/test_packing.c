@@ -1,6 +1,7 @@
 /* Packing of idle collections and chunked strings. */
 #include <inttypes.h>
 
+#include "node/engine/memory/budget_size.h"
 #include "storage/base/hash.h"
 #include "storage/base/prng.h"
 #include "storage/format/keyed_block.h"
@@ -399,6 +400,38 @@ TEST(packing, removals_free_their_part_of_the_budget)
     settle();
     EXPECT_LT(keydir_data_size(subkeys), size - 400);
     end();
+}
+
+TEST(packing, a_full_budget_admits_writes_right_after_removals)
+{
+    static const char *const removals[] = {"redis.call('hdel', 'h', 'f' .. i)",
+                                           "redis.call('spop', 's')", "redis.call('zpopmin', 'z')",
+                                           "redis.call('lpop', 'l')", "redis.call('xdel', 'x', i)"};
+    begin_with(60, 200);
+    fixture.config.compress_above_size = 0;
+    pack(256);
+    fixture.config.block_after_ms = 600000;
+
+    for (uint32_t i = 0; i < sizeof removals / sizeof removals[0]; i++) {
+        char script[128];
+        const uint64_t size = budget_stored_size(shard(), 0);
+        EXPECT_TEXT(ask("config set maxmemory %" PRIu64, size - 5000), "+OK ");
+        pass(200);
+        EXPECT_BEGINS(ask("set other%u v", i), "-OOM");
+        (void)snprintf(script, sizeof script, "for i = 1, 50 do %s end", removals[i]);
+        (void)run(script);
+        pass(200);
+        EXPECT_TEXT(ask("set other%u v", i), "+OK ");
+        EXPECT_LT(budget_stored_size(shard(), 0), size - 50 * 200);
+    }
+
+    const uint64_t size = budget_stored_size(shard(), 0);
+    fixture_restart(&fixture);
+    EXPECT_TEXT(ask("hlen h"), ":10 ");
+    EXPECT_EQ(budget_stored_size(shard(), 0), size);
+    pack(256);
+    assert_in_range(budget_stored_size(shard(), 0), size * 9 / 10, size * 11 / 10);
+    end_without_garbage();
 }
 
 /* ---- random commands, with and without packing ------------------------------------------------ */

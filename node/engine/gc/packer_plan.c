@@ -80,8 +80,8 @@ static bool fills_block(const struct packer_work *work, uint64_t count)
     return 2 * count > work->shard->config->block_entry_count;
 }
 
-/* Whether to rewrite @block, after writes that have logged @logged_size. Its removed entries still count toward the
- * budget, so at a limit that rejects writes any gain is worthwhile. */
+/* Whether to rewrite @block, after writes that have logged @logged_size. A budget assumes that its removed entries
+ * had the average size, so at a limit that rejects writes any change is worthwhile. */
 static bool is_outdated(const struct packer_work *work, const struct packer_block *block,
                         uint64_t logged_size)
 {

@@ -3,6 +3,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_filter.h"
+#include "storage/index/keydir_blocks.h"
 #include "storage/prewrite.h"
 
 #define TASK_SAMPLES 16u    /* GC tasks of one kind, or range tombstones of one sorted set. */
@@ -30,6 +31,19 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 static uint64_t size_of(const struct keydir_entry *entry)
 {
     return keydir_entry_key(entry).size + entry->value_size;
+}
+
+static uint64_t size_of_subkey(const struct keydir *subkeys, const struct keydir_entry *entry)
+{
+    return size_of(entry) - keydir_blocks_removed_size(subkeys, keydir_entry_key(entry));
+}
+
+static uint64_t size_of_space(const struct shard *shard, uint16_t space)
+{
+    const struct keydir *keys = store_spaces(shard->store)->keydirs[space];
+    if (keys == NULL) return 0;
+    const uint64_t removed_size = space_has_elements(space) ? keydir_removed_size(keys) : 0;
+    return keydir_data_size(keys) - smaller(removed_size, keydir_data_size(keys));
 }
 
 /* The number of the @count items that sample @i of @samples stands for. It is the last of them, at *@rank. */
@@ -64,7 +78,7 @@ static bool is_local(const uint8_t *id)
 static void add_entry(struct tally *tally, const struct keydir_entry *entry, uint64_t weight)
 {
     const struct keydir_info info = keydir_info(entry);
-    tally->cost.size += weight * size_of(entry);
+    tally->cost.size += weight * size_of_subkey(tally->subkeys, entry);
     tally->cost.memory += weight * keydir_cost(tally->subkeys, info.key.size, info.value_size,
                                                info.expiry_ms != 0);
     tally->sampled_count += weight - 1;
@@ -127,14 +141,13 @@ static uint64_t rank_of_bound(struct tally *tally, uint64_t bound_rank, uint8_t 
     return keydir_rank(tally->subkeys, element_key_in(&tally->key, bound, section));
 }
 
-/* The purge frees the covered SCORE blocks. The NAME blocks count until the packer rewrites them. */
 static void add_tombstone(struct tally *tally, uint64_t bound_rank, uint64_t weight)
 {
-    static const uint8_t sections[] = {ELEMENT_SCORE, ELEMENT_SCORE_BLOCK, ELEMENT_SCORE_MASK};
+    static const uint8_t sections[] = {ELEMENT_SCORE, ELEMENT_SCORE_BLOCK};
     for (uint32_t i = 0; i < sizeof sections; i++) {
         const uint64_t low = rank_of_bound(tally, bound_rank, sections[i]);
         const uint64_t high = rank_of_bound(tally, bound_rank + 1, sections[i]);
-        add_range(tally, low, high, weight, sections[i] == ELEMENT_SCORE ? add_member : add_entry);
+        add_range(tally, low, high, weight, add_member);
     }
 }
 
@@ -267,7 +280,8 @@ static void sample_space(const struct shard *shard, uint16_t space, uint32_t sam
         if (weight_of(keydir_count(keys), samples, i, &rank) == 0) continue;
         const struct keydir_entry *entry = keydir_at(keys, rank, &cursor);
         if (reserved_in(space, keydir_entry_key(entry))) continue;
-        sizes[i] = (uint32_t)size_of(entry);
+        sizes[i] = (uint32_t)(space_has_elements(space) ? size_of_subkey(keys, entry)
+                                                        : size_of(entry));
         are_foreign[i] = is_foreign(shard, space, keydir_entry_key(entry));
         keep_largest(largest, sizes[i]);
     }
@@ -278,7 +292,8 @@ static void sample_space(const struct shard *shard, uint16_t space, uint32_t sam
         sample->sizes[are_foreign[i]] += size;
         sum += size;
     }
-    sample->outlier_size += keydir_data_size(keys) - smaller(sum, keydir_data_size(keys));
+    const uint64_t total = size_of_space(shard, space);
+    sample->outlier_size += total - smaller(sum, total);
 }
 
 static uint64_t hidden_error(const struct shard *shard, uint32_t database,
@@ -321,11 +336,8 @@ static void deduct_foreign(const struct shard *shard, uint32_t database,
 
 uint64_t budget_stored_size(const struct shard *shard, uint32_t database)
 {
-    const struct spaces *spaces = store_spaces(shard->store);
-    const struct keydir *keys = spaces->keydirs[space_of_keys(database)];
-    const struct keydir *subkeys = spaces->keydirs[space_of_elements(database)];
-    return (keys != NULL ? keydir_data_size(keys) : 0) +
-           (subkeys != NULL ? keydir_data_size(subkeys) : 0);
+    return size_of_space(shard, space_of_keys(database)) +
+           size_of_space(shard, space_of_elements(database));
 }
 
 struct budget_measurement budget_measure(const struct shard *shard, uint32_t database)

@@ -1,6 +1,7 @@
 /* budget_size.h - the size of what clients can see in a database, which is what counts toward a budget.
  *
- * The keydir counts all stored keys and subkeys exactly. These are deducted from that sum:
+ * The keydir counts all stored keys and subkeys, without the removed entries of blocks. These are deducted from that
+ * sum:
  *
  *   garbage and shadows     the subkeys of an id with a GARBAGE task (storage/format/element.h)
  *   deltas                  their deletes, and the subkeys that they delete or replace
