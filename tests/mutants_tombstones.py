@@ -10,6 +10,8 @@ MUTANTS = [
      "space_has_elements(space) ? keydir_removed_size(keys) : 0", "0", ["test_packing a_full_budget"]),
     ("packed budgets: a load separates masks from their blocks", "storage/index/keydir.c",
      "if (keydir_blocks_may_pair(key)) key =", "if (false) key =", ["test_keydir_blocks"]),
+    ("packed budgets: a block keeps a few large removed entries", "node/engine/gc/packer_plan.c",
+     "removed_share > KEYED_BLOCK_SHARES / REMOVED_SHARE", "removed_share == KEYED_BLOCK_SHARES", ["test_packing a_removal_frees"]),
     ("packed tombstones: the purge leaves a name in its block", "node/engine/gc/purge.c",
      "mask_entry(purge, name_place);", "if (is_long) mask_entry(purge, name_place);", MIXED),
     ("packed tombstones: the rank of a bound ignores the blocks", "node/types/collection_tombstones.c",

@@ -152,9 +152,9 @@ static NOINLINE void mask_subkey(struct collection *collection)
     const struct slice subkey = keyed_block_key_copy(&copy, buf_slice(key), section);
     const struct slice name = keyed_block_name(keyed_block_key_in(&place.key, section));
     growth_discount(collection->eval, collection->database, subkey, place.value.size);
-    block_mask_set(&place.mask.removed, place.at);
+    keyed_block_mask_remove(&place.mask, place.at, place.share);
     collection->eval->task->mask_count++;
-    if (--place.mask.live_count == 0) {
+    if (place.mask.live_count == 0) {
         drop_block(collection, section, name);
     } else {
         (void)packed_key(collection, keyed_block_mask_section(section), name);

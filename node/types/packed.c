@@ -126,7 +126,10 @@ static bool locate(struct collection *collection, struct packed_place *place)
     const struct block *block = load(collection, section, &place->key, &place->mask, NULL);
     const bool is_live = apply_delta(collection, section, place) &&
                          block_find(block, &place->mask.removed, name, &place->at);
-    if (is_live) place->value = block_entry(block, place->at).value;
+    if (is_live) {
+        place->value = block_entry(block, place->at).value;
+        place->share = keyed_block_share(block, place->at);
+    }
     (void)packed_key(collection, section, name);
     return is_live;
 }

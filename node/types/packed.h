@@ -18,6 +18,7 @@ struct packed_place {
     struct keyed_block_key key; /* Of the block. */
     struct keyed_block_mask mask;
     uint32_t at;
+    uint16_t share; /* keyed_block_share() */
     struct slice value;
 };
 

@@ -2,7 +2,7 @@
 
 #include "storage/base/check.h"
 
-STATIC_CHECK(sizeof(struct keyed_block_mask) == 36,
+STATIC_CHECK(sizeof(struct keyed_block_mask) == 38,
              "a mask has no padding, and is in memory even in a delta");
 STATIC_CHECK(KEYED_BLOCK_NAME_SIZE_MAX <= UINT8_MAX, "the size of a name fits in a byte");
 
@@ -29,6 +29,20 @@ bool keyed_block_mask_decode(struct slice value, struct keyed_block_mask *mask)
     memcpy(mask, value.data, sizeof *mask);
     return mask->count <= BLOCK_COUNT_MAX && mask->live_count > 0 &&
            mask->live_count + block_mask_count(&mask->removed) == mask->count;
+}
+
+uint16_t keyed_block_share(const struct block *block, uint32_t at)
+{
+    const uint64_t size = sizeof(uint8_t) + sizeof(uint16_t) + block->offsets[at + 1] -
+                          block->offsets[at];
+    return (uint16_t)(size * KEYED_BLOCK_SHARES / block->bytes.size);
+}
+
+void keyed_block_mask_remove(struct keyed_block_mask *mask, uint32_t at, uint16_t share)
+{
+    block_mask_set(&mask->removed, at);
+    mask->live_count--;
+    mask->removed_share = (uint16_t)(mask->removed_share + share);
 }
 
 void keyed_block_encode(const struct element *entries, uint32_t count, struct buf *out)

@@ -7,7 +7,8 @@
  *
  *   section   rest of the key   value
  *   x_BLOCK   last name         u16 count; a u8 size for each name; a u16 size for each value; each name with its value
- *   x_MASK    last name         32 bytes: a bit for each removed entry; u16 count; u16 count of live entries
+ *   x_MASK    last name         32 bytes: a bit for each removed entry; u16 count; u16 count of live entries;
+ *                               u16 share of the block's bytes that the removed entries take
  *
  * Every block has a mask, so the index alone gives the number of entries. A name can only be in the first block whose
  * last name is not below it. */
@@ -23,6 +24,7 @@
 #define KEYED_BLOCK_KEY_SIZE_MAX (ELEMENT_PREFIX_SIZE + KEYED_BLOCK_NAME_SIZE_MAX)
 /* A larger stored field or member stays loose, so that a read of its neighbour does not have to load it. */
 #define KEYED_BLOCK_FIELD_SIZE_MAX 2048u
+#define KEYED_BLOCK_SHARES 65535u
 /* The flags of a delete whose subkey or block only moves into a block. */
 #define KEYED_BLOCK_MOVE_FLAGS EFFECT_FLAGS_OF(KEY_NEWER_SUBKEY)
 
@@ -30,6 +32,7 @@
 struct keyed_block_mask {
     struct block_mask removed;
     uint16_t count, live_count;
+    uint16_t removed_share; /* Of KEYED_BLOCK_SHARES. */
 };
 
 /* A copy of a subkey. A long one is truncated, which does not change its order among the entries of blocks. */
@@ -101,6 +104,10 @@ static inline struct slice keyed_block_key_after(struct keyed_block_key *key, ui
 /* ---- values ---------------------------------------------------------------------------------- */
 
 bool keyed_block_mask_decode(struct slice value, struct keyed_block_mask *mask);
+/* The share of its block's bytes that the entry @at takes. */
+uint16_t keyed_block_share(const struct block *block, uint32_t at);
+/* Removes the live entry @at, which has that @share. */
+void keyed_block_mask_remove(struct keyed_block_mask *mask, uint32_t at, uint16_t share);
 /* The live entries according to the mask @value, which is not validated. */
 static inline uint32_t keyed_block_live_count(struct slice value)
 {

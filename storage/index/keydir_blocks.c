@@ -19,15 +19,14 @@ struct slice keydir_blocks_block_key(struct slice key, struct keyed_block_key *c
     return is_block_section(section) ? keyed_block_key_copy(copy, key, section) : key;
 }
 
-/* Sets only the counts of @mask. */
-static bool decode_list_mask(struct slice key, struct slice value, struct keyed_block_mask *mask)
+/* The mask of a list or stream has no share, so its entries are taken to be of equal size. */
+static uint64_t list_removed_size(struct slice key, uint64_t size, struct slice mask_value)
 {
     struct block_key block;
-    if (!block_key_decode(key, &block) || !block_mask_decode(value, &mask->removed)) return false;
-    const uint32_t removed_count = block_mask_count(&mask->removed);
-    mask->count = block.count;
-    mask->live_count = (uint16_t)(block.count - removed_count);
-    return removed_count <= block.count;
+    struct block_mask mask;
+    if (!block_key_decode(key, &block) || !block_mask_decode(mask_value, &mask)) return 0;
+    const uint32_t removed_count = block_mask_count(&mask);
+    return removed_count <= block.count ? size * removed_count / block.count : 0;
 }
 
 NOINLINE uint64_t keydir_blocks_removed_size(const struct keydir *keydir, struct slice key)
@@ -42,8 +41,7 @@ NOINLINE uint64_t keydir_blocks_removed_size(const struct keydir *keydir, struct
 
     struct keyed_block_mask mask;
     const struct slice value = keydir_info(mask_entry).inline_value;
-    const bool is_valid = section == ELEMENT_BLOCK ? decode_list_mask(key, value, &mask)
-                                                   : keyed_block_mask_decode(value, &mask);
-    if (!is_valid) return 0;
-    return (uint64_t)block->value_size * (uint32_t)(mask.count - mask.live_count) / mask.count;
+    if (section == ELEMENT_BLOCK) return list_removed_size(key, block->value_size, value);
+    if (!keyed_block_mask_decode(value, &mask)) return 0;
+    return (uint64_t)block->value_size * mask.removed_share / KEYED_BLOCK_SHARES;
 }

@@ -17,7 +17,7 @@ static inline bool keydir_blocks_may_pair(struct slice key)
 
 /* Returns the key of the block if @key is that of a mask, and otherwise @key. The result may borrow from @copy. */
 struct slice keydir_blocks_block_key(struct slice key, struct keyed_block_key *copy);
-/* Returns the removed entries' share of the block whose subkey is @key, by their number. 0 for any other key. */
+/* Returns the removed entries' share of the block whose subkey is @key. 0 for any other key. */
 uint64_t keydir_blocks_removed_size(const struct keydir *keydir, struct slice key);
 
 #endif

@@ -434,6 +434,28 @@ TEST(packing, a_full_budget_admits_writes_right_after_removals)
     end_without_garbage();
 }
 
+TEST(packing, a_removal_frees_the_size_of_its_own_element)
+{
+    for (uint32_t removes_large = 0; removes_large < 2; removes_large++) {
+        begin();
+        fixture.config.compress_above_size = 0;
+        (void)run("for i = 1, 320 do "
+                  "redis.call('hset', 'h', i, string.rep('v', i % 16 == 0 and 1900 or 4)) end");
+        pack(256);
+        fixture.config.block_after_ms = 600000;
+        (void)run(removes_large
+                      ? "for i = 16, 320, 16 do redis.call('hdel', 'h', i) end"
+                      : "for i = 1, 320 do if i % 16 > 0 then redis.call('hdel', 'h', i) end end");
+        const uint64_t expected = removes_large ? 300 * 16 : 20 * 1912;
+        assert_in_range(budget_stored_size(shard(), 0), expected - 1000, expected + 1000);
+
+        pack(256);
+        EXPECT_EQ(keydir_removed_size(store_keydir(shard()->store, space_of_elements(0))), 0);
+        assert_in_range(budget_stored_size(shard(), 0), expected - 1000, expected + 1000);
+        end_without_garbage();
+    }
+}
+
 /* ---- random commands, with and without packing ------------------------------------------------ */
 
 #define STEPS 1200u

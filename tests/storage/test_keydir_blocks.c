@@ -21,11 +21,12 @@ static void put_block(struct keydir *keydir, struct slice key, uint32_t size)
     keydir_put(keydir, key, slice_of(bytes, size), 0, 1, 0, (struct place){0}, NULL);
 }
 
-/* Of ten entries. */
+/* Of 15 equal entries. */
 static void put_mask(struct keydir *keydir, struct slice key, uint32_t removed_count)
 {
-    struct keyed_block_mask mask = {.count = 10, .live_count = (uint16_t)(10 - removed_count)};
-    for (uint32_t i = 0; i < removed_count; i++) block_mask_set(&mask.removed, i);
+    struct keyed_block_mask mask = {.count = 15, .live_count = 15};
+    for (uint32_t i = 0; i < removed_count; i++)
+        keyed_block_mask_remove(&mask, i, KEYED_BLOCK_SHARES / 15);
     keydir_put(keydir, key, slice_of(&mask, sizeof mask), 0, 1, 0, (struct place){0}, NULL);
 }
 
@@ -45,12 +46,12 @@ TEST(keydir_blocks, blocks_and_masks_change_in_any_order)
         } else if (is_mask) {
             put_mask(keydir, key_of(&key, at, true), amount);
         } else {
-            put_block(keydir, key_of(&key, at, false), 100 * amount);
+            put_block(keydir, key_of(&key, at, false), 90 * amount);
         }
-        *(is_mask ? &removed_counts[at] : &sizes[at]) = is_mask ? amount : 100 * amount;
+        *(is_mask ? &removed_counts[at] : &sizes[at]) = is_mask ? amount : 90 * amount;
 
         uint64_t expected = 0;
-        for (uint32_t i = 0; i < BLOCK_COUNT; i++) expected += sizes[i] / 10 * removed_counts[i];
+        for (uint32_t i = 0; i < BLOCK_COUNT; i++) expected += sizes[i] / 15 * removed_counts[i];
         EXPECT_EQ(keydir_removed_size(keydir), expected);
     }
     keydir_check(keydir);
@@ -78,7 +79,7 @@ TEST(keydir_blocks, a_parallel_load_counts_every_block)
     keydir_bulk_join(parts[0], parts + 1, PART_COUNT - 1);
     keydir_bulk_build(parts[0], 0, 1);
     keydir_bulk_end(parts[0]);
-    EXPECT_EQ(keydir_removed_size(parts[0]), BLOCK_COUNT * 300);
+    EXPECT_EQ(keydir_removed_size(parts[0]), BLOCK_COUNT * 200);
     keydir_check(parts[0]);
     keydir_destroy(parts[0]);
 }

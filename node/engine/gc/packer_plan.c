@@ -80,8 +80,8 @@ static bool fills_block(const struct packer_work *work, uint64_t count)
     return 2 * count > work->shard->config->block_entry_count;
 }
 
-/* Whether to rewrite @block, after writes that have logged @logged_size. A budget assumes that its removed entries
- * had the average size, so at a limit that rejects writes any change is worthwhile. */
+/* Whether to rewrite @block, after writes that have logged @logged_size. A budget only estimates what removed entries
+ * take, so at a limit that rejects writes any change is worthwhile. */
 static bool is_outdated(const struct packer_work *work, const struct packer_block *block,
                         uint64_t logged_size)
 {
@@ -89,6 +89,7 @@ static bool is_outdated(const struct packer_work *work, const struct packer_bloc
     const uint32_t removed_count = (uint32_t)block->mask.count - block->mask.live_count;
     if (removed_count == 0 && logged_size == 0) return false;
     return removed_count * REMOVED_SHARE > block->mask.count ||
+           block->mask.removed_share > KEYED_BLOCK_SHARES / REMOVED_SHARE ||
            logged_size * REWRITE_SHARE >= block->entry->value_size ||
            (logged_size > 0 && (shard_rejects_growth(shard) || packer_is_packing_all(shard))) ||
            eviction_is_full(&shard->eviction, (uint8_t)space_database(work->target.space));

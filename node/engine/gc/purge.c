@@ -33,6 +33,7 @@ struct purge {
 struct entry_place {
     const struct keydir_entry *mask_entry; /* Only its key is valid. NULL: there is no entry. */
     uint32_t at;
+    uint16_t share; /* keyed_block_share() */
 };
 
 static struct order_range range_of(const struct purge *purge, uint8_t section)
@@ -89,8 +90,7 @@ static void mask_entry(struct purge *purge, struct entry_place place)
     if (place.mask_entry == NULL) return;
     const struct slice key = keydir_entry_key(place.mask_entry);
     struct keyed_block_mask mask = mask_at(purge, key);
-    block_mask_set(&mask.removed, place.at);
-    mask.live_count--;
+    keyed_block_mask_remove(&mask, place.at, place.share);
     purge->pairs_left -= keydir_find(purge->masks, key) == NULL;
     keydir_put(purge->masks, key, slice_of(&mask, sizeof mask), 0, 0, 0, (struct place){0}, NULL);
 }
@@ -142,6 +142,7 @@ static struct entry_place find_in_blocks(struct purge *purge, struct slice name,
             const struct element entry = block_entry(block, place.at);
             if (!slice_has_prefix(entry.name, name)) return (struct entry_place){0};
             const struct slice subkey = keyed_block_key_make(found, id, ELEMENT_NAME, entry.name);
+            place.share = keyed_block_share(block, place.at);
             if (!block_mask_has(&mask.removed, place.at) &&
                 (score_key != NULL ? is_reference_to(purge, subkey, entry.value, *score_key)
                                    : entry.name.size == name.size))
@@ -239,8 +240,8 @@ static bool add_block(struct purge *purge, const struct keydir_entry *mask_entry
         const struct slice member = keyed_block_key_make(&key, purge->id->bytes, ELEMENT_SCORE,
                                                          entry.name);
         if (block_mask_has(&mask.removed, at) || member.size < SORT_KEY_OFFSET) continue;
-        if (!add_member(purge, member, (struct entry_place){mask_entry, at},
-                        has_label_size(member) && entry.value.size > 0))
+        const struct entry_place place = {mask_entry, at, keyed_block_share(block, at)};
+        if (!add_member(purge, member, place, has_label_size(member) && entry.value.size > 0))
             return false;
     }
     return true;
