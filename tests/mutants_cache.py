@@ -31,9 +31,8 @@ MUTANTS = [
      ["scenarios cache.participants"], "check_cached_user"),
     ("cached: a block of another list is a hit", "node/types/blocks.c",
      "if (slot == NULL || slot->revision == 0) return NULL;",
-     "const struct block_cache *cache = &collection->eval->shard->block_cache;\n"
      "for (uint32_t i = 0; slot == NULL && cache->hints != NULL && i < BLOCK_CACHE_HINTS; i++) slot = cache->hints[i];\n"
-     "if (slot == NULL || block_covers(&slot->block.key, name)) return slot;", KEYS, "check_cached_block"),
+     "if (slot == NULL || block_covers(&slot->block.key, name)) return slot;", KEYS, "__wrap_blocks_get_cached"),
     ("cached: the places of an evicted entry remain", "node/engine/batch/places.c",
      "found->count = 0;", "", FEEDS, "check_cached_places"),
     ("cached: the chains of an evicted entry remain", "node/pubsub/feeds/chains.c",
