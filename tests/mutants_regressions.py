@@ -295,4 +295,11 @@ MUTANTS = [
         "if (true) {",
         ["test_reencryption canceling"],
     ),
+    (
+        "history: packing during a read omits the present value",
+        "node/commands/ranges/query_history.c",
+        "query->assembly.revision < read_at",
+        "query->assembly.revision > read_at",
+        ["test_packing a_history_keeps"],
+    ),
 ]

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/engine/memory/budget_size.h"
+#include "node/pubsub/feeds/feed.h"
 #include "storage/base/hash.h"
 #include "storage/base/prng.h"
 #include "storage/format/keyed_block.h"
@@ -259,6 +260,38 @@ TEST(packing, a_hot_string_is_loose_and_keeps_its_size_and_history)
     EXPECT_TEXT(ask("bitcount t 4 -1"), ":300 ");
     EXPECT_EQ(digest(ask("kv.history t count 1")), wanted);
     EXPECT_EQ(digest(ask("kv.get t at %" PRIu64, revision)), wanted_past);
+    end_without_garbage();
+}
+
+/* Writes until the log retains none of its present entries. */
+static void age_log(void)
+{
+    const uint64_t index = store_applied_index(shard()->store);
+    for (uint32_t i = 0; store_first_index(shard()->store) <= index; i++, pass(20)) {
+        EXPECT_LT(i, 1000);
+        (void)run("redis.call('set', 'other', string.rep('v', 100000))");
+    }
+}
+
+TEST(packing, a_history_keeps_the_present_value_when_the_log_passes_its_read)
+{
+    begin();
+    fixture.config.retention_size = fixture.config.compress_above_size = 0;
+    fixture_restart(&fixture);
+    (void)run("for i = 20, 1, -1 do redis.call('setbit', 't', i * 4096 - 1, 1) end");
+    age_log();
+    const uint64_t wanted = digest(ask("kv.history t"));
+
+    /* The read waits for memory. */
+    fixture.core->feeds->assemblies.reserved_size = UINT64_C(1) << 50;
+    post(1, "kv.history t");
+    pass(20);
+    pack(100);
+    EXPECT_LT(subkey_count(), 20);
+    age_log();
+    EXPECT_FALSE(is_answered(1));
+    fixture.core->feeds->assemblies.reserved_size = 0;
+    EXPECT_EQ(digest(answer(1)), wanted);
     end_without_garbage();
 }
 

@@ -38,6 +38,11 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
     const enum err err = change_is_chunked(effect)
                              ? query_assemble(query, eval, read_at, &value, budget)
                              : OK;
+    /* The packer has moved the chunks meanwhile, and the log no longer reaches back to the start of this read. */
+    if (err == ERR_NOT_FOUND && query->assembly.revision < read_at) {
+        assembly_close(eval->core, &query->assembly);
+        return ERR_MORE;
+    }
     const bool is_omitted = assembly_is_omitted(err);
     if (err != OK && !is_omitted) return err;
 
