@@ -182,6 +182,7 @@ static bool find_by_shortcut(const struct collection *collection, struct item *i
                              block_entry(block, block->key.count - 1u).name),
         collection_is_applied(collection));
     if (mask.revision != slot->mask_revision) return false;
+    CHECK(mask.value.data != NULL);
 
     collection->eval->task->units -= 2;
     *item = is_equal && !block_mask_has((const struct block_mask *)mask.value.data, at)

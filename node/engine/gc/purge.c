@@ -49,7 +49,9 @@ static struct keyed_block_mask mask_at(const struct purge *purge, struct slice k
     struct keyed_block_mask mask = {0};
     const struct keydir_entry *changed = keydir_find(purge->masks, key);
     if (changed != NULL) {
-        memcpy(&mask, keydir_info(changed).inline_value.data, sizeof mask);
+        const struct keydir_info info = keydir_info(changed);
+        CHECK(info.is_inline);
+        memcpy(&mask, info.inline_value.data, sizeof mask);
     } else if (!keyed_block_mask_decode(view_find(purge->shard, purge->space, key, false).value,
                                         &mask)) {
         mask.count = 0;
