@@ -71,6 +71,18 @@ static void add_flushes(struct judge *judge, const struct sim_clients *clients)
     }
 }
 
+/* COPY gives two keys the same timer. A slot migration extends the TTL of only one of them. */
+static void add_timers_per_key(struct judge *judge, const struct sim_family *family)
+{
+    for (uint32_t i = 0; i < family->op_count; i++) {
+        struct sim_types_op op = family->ops[i];
+        struct model_command *command = &op.parts[0].command;
+        if (command->verb != &model_fire) continue;
+        command->verb = &model_fire_for_key;
+        for (command->key = 0; command->key < MODEL_KEYS; command->key++) add_ops(judge, &op, 1);
+    }
+}
+
 /* Where to begin to look: the first answer that fitted no state that was tried. */
 static uint32_t suspect_of(const struct judge *judge)
 {
@@ -94,7 +106,12 @@ static void check_family(struct sim *sim, uint32_t number)
     add_ops(judge, family->ops, family->op_count);
     add_ops(judge, all->ops, all->op_count);
     add_flushes(judge, &sim->clients);
-    const enum check_verdict verdict = check_linear_model(judge->checks, judge->count, step, judge);
+    enum check_verdict verdict = check_linear_model(judge->checks, judge->count, step, judge);
+    /* This search can be much larger, so it comes second. */
+    if (verdict == CHECK_NOT_LINEAR && sim->counts.migrations > 0) {
+        add_timers_per_key(judge, family);
+        verdict = check_linear_model(judge->checks, judge->count, step, judge);
+    }
     if (verdict != CHECK_LINEAR) {
         const uint32_t suspect = suspect_of(judge);
         sim_fail(sim, "the history of %s family %u %s, at op %u: %s", type_table[family->type].name,

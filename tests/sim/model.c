@@ -98,15 +98,22 @@ static bool fires(const struct model_call *call, int32_t timer)
     return call->command->verb == &model_fire_all ? timer > 0 : timer == call->command->timer;
 }
 
+static void expire(const struct model_call *call, struct model_key *key)
+{
+    if (fires(call, key->timer)) clear(key);
+    for (int32_t at = count_of(key); at-- > 0;) {
+        if (fires(call, item_at(key, at)->timer)) (void)remove_at(key, at);
+    }
+}
+
 static void fire(const struct model_call *call)
 {
-    for (uint32_t i = 0; i < MODEL_KEYS; i++) {
-        struct model_key *key = &call->model->keys[i];
-        if (fires(call, key->timer)) clear(key);
-        for (int32_t at = count_of(key); at-- > 0;) {
-            if (fires(call, item_at(key, at)->timer)) (void)remove_at(key, at);
-        }
-    }
+    for (uint32_t i = 0; i < MODEL_KEYS; i++) expire(call, &call->model->keys[i]);
+}
+
+static void fire_for_key(const struct model_call *call)
+{
+    expire(call, call->key);
 }
 
 /* ---- what several types do alike ------------------------------------------------------------------------ */
@@ -424,6 +431,7 @@ static void zrangestore(const struct model_call *call)
 /* ---- verbs. The first of each type reads all, the second adds ------------------------------------------- */
 
 const struct model_verb model_fire = {"(a timer fires)", fire, 0, WRITES};
+const struct model_verb model_fire_for_key = {"(a timer fires for $k)", fire_for_key, 0, WRITES};
 const struct model_verb model_fire_all = {"(all timers fire)", fire, 0, WRITES};
 const struct model_verb model_flushall = {"FLUSHALL", flushall, 0, WRITES};
 const struct model_verb model_flushdb = {"FLUSHDB", flushdb, 0, WRITES};

@@ -52,6 +52,7 @@ struct model_command {
 
 /* Nobody sends these: the timer of the command fires; all of them do; another client has sent FLUSHALL. */
 extern const struct model_verb model_fire, model_fire_all, model_flushall;
+extern const struct model_verb model_fire_for_key; /* Like model_fire, but for one key only. */
 extern const struct model_verb model_flushdb, model_swapdb;
 const struct model_verb *model_verb_any(enum key_type type, struct prng *prng);
 const struct model_verb *model_verb_read_all(enum key_type type);
