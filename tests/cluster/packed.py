@@ -48,13 +48,6 @@ def wait_packed(node, count=5 * COUNT):
     wait_until("the subkeys are in blocks", lambda: 0 < metric(node, "elements") <= count // 10, 60)
 
 
-def fill(node, count=5 * COUNT):
-    typed.fill(node, 0, None, rows)
-    wait_packed(node, count)
-    node.call("CONFIG", "SET", "block-entries", 0)
-    typed.fill(node, 0, None, changed_rows)
-
-
 def verify(node):
     typed.verify(node, 0, None, changed_rows)
 
@@ -64,10 +57,14 @@ def main():
     with Cluster(1, **golden.OPTIONS, **EAGER) as cluster:
         node = cluster.nodes[0]
         (add, *_), (trim, *_) = trimmed_rows(None)
+        typed.fill(node, 0, None, rows)
+        wait_packed(node)  # Beside the large sorted set, these would be within the tolerance.
         with node.client(60) as client:
             client.call("SELECT", 1)
             client.call(*add)
-            fill(node, 5 * COUNT + 2 * TRIMMED_COUNT)
+            wait_packed(node, 5 * COUNT + 2 * TRIMMED_COUNT)
+            node.call("CONFIG", "SET", "block-entries", 0)
+            typed.fill(node, 0, None, changed_rows)
             client.call(*trim)
         node.kill()  # test_blocks.py checks that this interrupted the purge.
         golden.pack(node.data, sys.argv[2])
