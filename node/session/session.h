@@ -121,6 +121,7 @@ struct session {
     struct session_exec exec;
     bool exec_selects;     /* The last EXEC had a SELECT, which takes effect if it commits. */
     uint8_t exec_database; /* The database that it selects. */
+    uint32_t barrier;      /* Covers its published messages (pubsub_order.h); 0: none. */
     uint64_t indexed;      /* The applied index when a read index was last reached. */
     uint64_t indexed_size; /* Input that arrived before that was requested, and can share it. */
     uint64_t parked_ms;    /* Since when its commands wait for a leader; 0: they do not. */

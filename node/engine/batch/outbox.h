@@ -19,6 +19,7 @@ struct outbox {
     uint64_t start;  /* Messages before this offset have been delivered. */
     uint64_t sealed; /* Messages after this offset belong to the current command. */
     uint32_t sealed_count, taken_count; /* Messages so far. Both wrap around. */
+    uint32_t held_count; /* Waiting messages up to the last one for which a reply is held. */
 };
 
 /* Bytes of the messages that wait. */
