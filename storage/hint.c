@@ -323,7 +323,7 @@ enum err hint_reader_next(struct hint_reader *reader, struct hint_entry *entry)
         entry->value = reader_bytes(at, entry->value_size);
     }
     if (at->bad || entry->offset % 8 != 0) return ERR_CORRUPT;
-    if (entry->space >= SPACE_COUNT || effect_type_in(entry->flags) >= KEY_TYPES)
+    if (entry->space >= SPACE_COUNT || effect_type_in(entry->flags) >= KEY_STORED_TYPES)
         return ERR_CORRUPT;
     if (entry->kind < EFFECT_PUT || entry->kind > EFFECT_FLUSH) return ERR_CORRUPT;
     if (key_size > KEY_SIZE_MAX || entry->value_size > VALUE_SIZE_MAX) return ERR_CORRUPT;

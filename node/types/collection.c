@@ -125,6 +125,7 @@ static void write_metadata(struct collection *collection)
                             .previous_revision = before.previous,
                             .key = collection->key};
     if (!is_deleted) effect.value = encode(collection);
+    if (!is_deleted) CHECK(effect_type(&effect) == collection->type);
     if (is_deleted && collection->is_created)
         effect.expiry_ms = 0; /* An empty result is a plain delete. */
     eval_add(eval, effect, collection->replaces && before.type != KEY_STRING);
@@ -259,8 +260,9 @@ static bool read_metadata(struct collection *collection)
         collection->change_count = eval->shard->batches.change_count;
         if (eval_any_value(eval, &item, &value)) break;
     }
-    const bool is_decoded = collection->type == KEY_CHUNKED_STRING
-                                ? string_chunk_metadata(value, &collection->metadata)
+    const bool is_decoded = key_type_has_chunks(collection->type)
+                                ? string_chunk_metadata_of(collection->type, value,
+                                                           &collection->metadata)
                                 : metadata_decode(value, &collection->metadata);
     if (!is_decoded ||
         ((collection->metadata.flags & METADATA_STREAM) != 0) != (collection->type == KEY_STREAM))
@@ -426,7 +428,7 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
     eval->database = collection->database;
     if (collection->type == KEY_STREAM) {
         collection_raw_copy(copy, collection, collection->metadata.count);
-    } else if (collection->type == KEY_CHUNKED_STRING) {
+    } else if (key_type_has_chunks(collection->type)) {
         string_key_copy_chunks(copy, collection);
     } else if (collection_is_flat(collection)) {
         copy->metadata = (struct metadata){.flags = METADATA_FLAT,
@@ -441,7 +443,7 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
 
 void collection_delete(struct collection *collection)
 {
-    if (collection->type == KEY_STREAM || collection->type == KEY_CHUNKED_STRING) {
+    if (collection->type == KEY_STREAM || key_type_has_chunks(collection->type)) {
         collection_clear(collection);
     } else {
         collection_remove_range(collection, 0, collection->metadata.count);

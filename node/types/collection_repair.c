@@ -65,7 +65,8 @@ static void copy_list(struct collection *to, struct collection *from)
 static uint64_t copy_string(struct collection *to, struct collection *from)
 {
     const uint64_t count = packed_count(from, ELEMENT_POSITION);
-    if (count == from->metadata.count) task_fail(from->eval, EVAL_WRONGTYPE_TEXT);
+    if (count == from->metadata.count && key_type_is_string(from->type))
+        task_fail(from->eval, EVAL_WRONGTYPE_TEXT);
     string_key_copy_chunks(to, from);
     return count;
 }
@@ -163,7 +164,7 @@ uint64_t collection_repair(struct collection *collection)
         copy_stream(copy, collection);
     } else if (collection->type == KEY_LIST) {
         copy_list(copy, collection);
-    } else if (collection->type == KEY_CHUNKED_STRING) {
+    } else if (key_type_has_chunks(collection->type)) {
         return copy_string(copy, collection);
     } else {
         copy_members(copy, collection);

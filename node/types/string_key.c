@@ -16,7 +16,7 @@
 
 /* A copy of one chunk, so that a command need not log it again for each change. */
 struct chunk_buffer {
-    uint64_t number;
+    uint64_t number;    /* UINT64_MAX: it holds no chunk. */
     uint64_t used_size; /* Only zeros follow. */
     bool is_dirty;
     uint8_t bytes[];
@@ -183,7 +183,7 @@ static struct chunk_buffer **slot_for(const struct string_key *string, uint64_t 
 static void avoid_collision(struct string_key *string, uint64_t number)
 {
     const struct chunk_buffer *other = *slot_for(string, number);
-    if (other == NULL || other->number == number) return;
+    if (other == NULL || other->number == number || other->number == UINT64_MAX) return;
     const uint64_t buffer_size = sizeof *other + string->chunks->metadata.chunk_size;
     const uint64_t max = smaller(
         ++string->collision_count * SLOTS_PER_COLLISION,
@@ -197,27 +197,48 @@ static void avoid_collision(struct string_key *string, uint64_t number)
     const uint64_t size = string->slot_count * sizeof(void *);
     string->slots = memset(task_alloc(string->eval, size), 0, size);
     for (uint64_t i = 0; i < old_count; i++) {
-        if (old[i] != NULL) *slot_for(string, old[i]->number) = old[i];
+        if (old[i] != NULL && old[i]->number != UINT64_MAX)
+            *slot_for(string, old[i]->number) = old[i];
     }
+}
+
+static bool is_buffered(const struct string_key *string, uint64_t number)
+{
+    const struct chunk_buffer *buffer = *slot_for(string, number);
+    return buffer != NULL && buffer->number == number;
+}
+
+/* Reads the chunk @number into its slot. Returns false as eval_value() does. */
+static bool try_fill_buffer(struct string_key *string, uint64_t number)
+{
+    const uint64_t chunk_size = string->chunks->metadata.chunk_size;
+    struct chunk_buffer **slot = slot_for(string, number);
+    flush_buffer(string->chunks, *slot);
+    if (*slot == NULL) *slot = task_alloc(string->eval, sizeof **slot + chunk_size);
+    task_work(string->eval, 1);
+
+    struct chunk_buffer *buffer = *slot;
+    const struct eval_chunks view = view_of(string->chunks);
+    const uint64_t offset = number * chunk_size;
+    struct slice bytes;
+    buffer->number = UINT64_MAX;
+    buffer->is_dirty = false;
+    if (!eval_chunks_read_run(&view, offset, smaller(offset + chunk_size, string->size),
+                              buffer->bytes, &bytes))
+        return false;
+    buffer->number = number;
+    buffer->used_size = bytes.size;
+    memset(buffer->bytes + buffer->used_size, 0, chunk_size - buffer->used_size);
+    return true;
 }
 
 static struct chunk_buffer *buffer_for(struct string_key *string, uint64_t number)
 {
-    const uint64_t chunk_size = string->chunks->metadata.chunk_size;
-    struct chunk_buffer **slot = slot_for(string, number);
-    if (*slot != NULL && (*slot)->number == number) return *slot;
-    flush_buffer(string->chunks, *slot);
-    if (*slot == NULL) *slot = task_alloc(string->eval, sizeof **slot + chunk_size);
-
-    struct chunk_buffer *buffer = *slot;
-    const uint64_t offset = number * chunk_size;
-    buffer->number = number;
-    buffer->is_dirty = false;
-    buffer->used_size = read_run(string->chunks, offset, smaller(offset + chunk_size, string->size),
-                                 buffer->bytes)
-                            .size;
-    memset(buffer->bytes + buffer->used_size, 0, chunk_size - buffer->used_size);
-    return buffer;
+    if (!is_buffered(string, number)) {
+        while (!try_fill_buffer(string, number)) task_await(string->eval);
+        task_release_values(string->eval);
+    }
+    return *slot_for(string, number);
 }
 
 static void write_chunks(struct string_key *string, uint64_t offset, struct slice bytes)
@@ -249,6 +270,7 @@ static void begin_chunks(struct string_key *string, uint64_t size, uint64_t chun
     collection_subkeys_begin(string->chunks);
     string->chunks->metadata.string_size = (uint32_t)size;
     string->chunks->metadata.chunk_size = (uint32_t)chunk_size;
+    string->chunks->metadata.is_filter = string->chunks->type == KEY_BLOOM;
     string->size = size;
 }
 
@@ -283,6 +305,24 @@ struct string_key *string_key_open(struct eval *eval, struct slice key)
         string->size = string->chunks->metadata.string_size;
         CHECK(string->size > 0);
     }
+    return string;
+}
+
+struct string_key *string_key_open_filter(struct collection *filter)
+{
+    struct string_key *string = new_string(filter->eval, filter->key);
+    CHECK(filter->type == KEY_BLOOM);
+    string->chunks = filter;
+    string->size = filter->metadata.string_size;
+    return string;
+}
+
+struct string_key *string_key_create_filter(struct collection *filter, uint64_t size,
+                                            uint64_t chunk_size)
+{
+    struct string_key *string = string_key_open_filter(filter);
+    string->is_changed = true;
+    begin_chunks(string, size, chunk_size);
     return string;
 }
 
@@ -322,6 +362,58 @@ void string_key_read(struct string_key *string, uint64_t offset, void *out, uint
         avoid_collision(string, (offset + done) / chunk_size);
         memcpy(bytes + done, buffer_for(string, (offset + done) / chunk_size)->bytes + at, part);
     }
+}
+
+bool string_key_try_read(struct string_key *string, uint64_t offset, uint8_t *byte)
+{
+    const uint64_t chunk_size = string->chunks->metadata.chunk_size;
+    const uint64_t number = offset / chunk_size;
+    CHECK(offset < string->size);
+    if (!is_buffered(string, number)) {
+        avoid_collision(string, number);
+        if (!try_fill_buffer(string, number)) {
+            if (!string->eval->waits) task_abort(string->eval);
+            string->eval->waits = false;
+            return false;
+        }
+    }
+    *byte = (*slot_for(string, number))->bytes[offset % chunk_size];
+    return true;
+}
+
+/* Requests the chunks that are not in memory, as many as one fetch accepts. Returns how many @offsets that covers. */
+static uint32_t request_chunks(const struct string_key *string, const uint64_t *offsets,
+                               uint32_t count)
+{
+    struct eval *eval = string->eval;
+    const struct eval_chunks view = view_of(string->chunks);
+    uint32_t at = 0;
+    for (; at < count && eval_wants_more(eval); at++) {
+        uint8_t byte = 0;
+        struct slice bytes;
+        if (!is_buffered(string, offsets[at] / view.metadata->chunk_size) &&
+            !eval_chunks_read_run(&view, offsets[at], offsets[at] + 1, &byte, &bytes) &&
+            !eval->waits)
+            task_abort(eval);
+    }
+    return at;
+}
+
+void string_key_fetch(struct string_key *string, const uint64_t *offsets, uint32_t count)
+{
+    struct eval *eval = string->eval;
+    for (;; task_await(eval)) {
+        count = request_chunks(string, offsets, count);
+        if (!eval->waits) break;
+    }
+    /* The first is needed next, so no other may take its slot. */
+    while (count > 0) {
+        const uint64_t number = offsets[--count] / string->chunks->metadata.chunk_size;
+        if (is_buffered(string, number)) continue;
+        avoid_collision(string, number);
+        while (!try_fill_buffer(string, number)) task_await(eval);
+    }
+    task_release_values(eval);
 }
 
 /* Returns the first offset in [@offset, @end) that is in a stored chunk, or @end. */
@@ -491,8 +583,28 @@ static void make_plain(struct string_key *string, uint64_t size)
     string->chunks = NULL;
 }
 
+static bool is_filter(const struct string_key *string)
+{
+    return string->chunks != NULL && string->chunks->type == KEY_BLOOM;
+}
+
+/* RedisBloom reports no keyspace event. */
+static void prepare_filter(struct string_key *string, uint64_t size)
+{
+    CHECK(size <= STRING_SIZE_MAX);
+    if (!string->is_changed && string->eval->task->uses_delta) task_require_write_set(string->eval);
+    string->is_changed = true;
+    collection_change(string->chunks);
+    string->chunks->metadata.string_size = (uint32_t)size;
+    string->size = size;
+}
+
 static void prepare(struct string_key *string, uint64_t size)
 {
+    if (is_filter(string)) {
+        prepare_filter(string, size);
+        return;
+    }
     CHECK(!string->is_changed);
     string->is_changed = true;
     if (string->chunks == NULL) {
@@ -532,7 +644,7 @@ struct string_key *string_key_create(struct eval *eval, struct slice key, uint64
 void string_key_grow(struct string_key *string, uint64_t size)
 {
     if (size <= string->size) return;
-    check_size(string->eval, size);
+    if (!is_filter(string)) check_size(string->eval, size);
     prepare(string, size);
 }
 
@@ -571,6 +683,7 @@ void string_key_copy_chunks(struct collection *to, struct collection *from)
     copy->chunks = to;
     copy->is_changed = true;
     begin_chunks(copy, source.size, metadata->chunk_size);
+    to->metadata.added_count = metadata->added_count;
     for (uint64_t at = 0; string_key_next(&source, &at, source.size, &bytes); at += bytes.size)
         write_chunks(copy, at, bytes);
     string_key_commit(copy);

@@ -20,6 +20,11 @@ struct string_key *string_key_open(struct eval *eval, struct slice key);
 /* Creates a string of @size zeros that replaces @key. It is plain unless @prefers_chunks, or it exceeds max-value. */
 struct string_key *string_key_create(struct eval *eval, struct slice key, uint64_t size,
                                      uint64_t expiry_ms, bool prefers_chunks);
+/* Gives access to the chunks of a Bloom filter (bloom_key.h), which never become a plain string. An opened @filter
+ * exists. A created one begins as @size zeros in chunks of @chunk_size. */
+struct string_key *string_key_open_filter(struct collection *filter);
+struct string_key *string_key_create_filter(struct collection *filter, uint64_t size,
+                                            uint64_t chunk_size);
 /* The key as it was opened. Its value and keydir entry are not valid. */
 const struct item *string_key_item(const struct string_key *string);
 uint64_t string_key_size(const struct string_key *string);
@@ -28,6 +33,10 @@ uint64_t string_key_stored_size(const struct string_key *string);
 
 /* Copies a few bytes, including the task's own changes. Bytes past the end are zeros. */
 void string_key_read(struct string_key *string, uint64_t offset, void *out, uint64_t size);
+/* These are for scattered reads within chunks. The first reads one byte, unless that needs the disk. Then call the
+ * second with that offset and those that may follow, so that their chunks are read together. */
+bool string_key_try_read(struct string_key *string, uint64_t offset, uint8_t *byte);
+void string_key_fetch(struct string_key *string, const uint64_t *offsets, uint32_t count);
 
 /* ---- scanning a string that the task has not changed ------------------------------------------ */
 
@@ -51,7 +60,8 @@ bool string_key_bit_count(const struct string_key *string, uint64_t *count);
 
 /* ---- changing ---------------------------------------------------------------------------------- */
 
-/* Pads an opened string with zeros to at least @size bytes. Call at most once, before any write. */
+/* Pads an opened string with zeros to at least @size bytes. Call at most once, before any write. A
+ * filter may grow at any time, and its caller limits the size. */
 void string_key_grow(struct string_key *string, uint64_t size);
 /* Overwrites bytes within the string. @bytes must stay valid across a pause. Even an empty write is a change. */
 void string_key_write(struct string_key *string, uint64_t offset, struct slice bytes);

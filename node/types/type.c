@@ -24,6 +24,8 @@ const struct type type_table[KEY_TYPES] = {
                     .encoding = "raw", .has_value = true},
     [KEY_CHUNKED_STRING] = {.name = "string", .event_class = CONFIG_EVENT_STRING, .rdb_code = 0,
                     .encoding = "raw", .has_value = true},
+    [KEY_BLOOM]  = {.name = "MBbloom--", .event_class = CONFIG_EVENT_MODULE, .rdb_code = 7,
+                    .encoding = "raw", .has_value = true},
 };
 /* clang-format on */
 

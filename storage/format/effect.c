@@ -42,7 +42,7 @@ static inline enum err check_flags(const uint8_t *at)
     if ((get_u32(at + 4) >> 8 & ~(uint32_t)FLAGS_PLAIN) == 0) return OK; /* a string in space 0 */
     if ((flags & ~(FLAGS_PLAIN | EFFECT_TYPE_MASK | FLAG_SPACE)) != 0) return ERR_NEWER;
     if (space != 0 && (flags & FLAG_SPACE) == 0) return ERR_CORRUPT;
-    if (effect_type_in(flags) >= KEY_TYPES || space >= SPACE_COUNT) return ERR_NEWER;
+    if (effect_type_in(flags) >= KEY_STORED_TYPES || space >= SPACE_COUNT) return ERR_NEWER;
     if (kind == EFFECT_PUT || kind == EFFECT_DELETE) return OK;
     if (effect_type_in(flags) != KEY_STRING || !effect_is_change(kind)) return ERR_CORRUPT;
     return kind == EFFECT_FLUSH && space_has_elements(space) ? ERR_CORRUPT : OK;
@@ -129,7 +129,7 @@ static inline bool is_collection_change(const uint8_t *at)
     const uint32_t flags = at[5] & ~(uint32_t)(EFFECT_FLAG_JOINED | EFFECT_TYPE_MASK);
     return (at[4] == EFFECT_PUT || (at[4] == EFFECT_DELETE && get_u32(at + 12) == 0)) &&
            flags == (space != 0 ? FLAG_SPACE : 0) && space < SPACE_COUNT &&
-           effect_type_in(at[5]) < KEY_TYPES;
+           effect_type_in(at[5]) < KEY_STORED_TYPES;
 }
 
 /* Do kind, flags, key and value of the effect at @at go together? All of it is there. */

@@ -51,7 +51,7 @@ enum effect_flag {
 
 /* Puts and deletes have an enum key_type among their flags. */
 #define EFFECT_TYPE_SHIFT 3u
-#define EFFECT_FLAGS_OF(type) ((uint8_t)((uint32_t)(type) << EFFECT_TYPE_SHIFT))
+#define EFFECT_FLAGS_OF(type) ((uint8_t)(KEY_TYPE_STORED(type) << EFFECT_TYPE_SHIFT))
 #define EFFECT_TYPE_MASK EFFECT_FLAGS_OF(7)
 
 struct effect {
@@ -64,13 +64,14 @@ struct effect {
     struct slice value;
 };
 
+/* The type as it is stored. */
 static inline enum key_type effect_type_in(uint8_t flags)
 {
     return (enum key_type)((flags & EFFECT_TYPE_MASK) >> EFFECT_TYPE_SHIFT);
 }
 static inline enum key_type effect_type(const struct effect *effect)
 {
-    return effect_type_in(effect->flags);
+    return key_type_of(effect_type_in(effect->flags), effect->value.size);
 }
 
 /* A program that knows no spaces would misread a change of this key. */

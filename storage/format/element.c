@@ -103,7 +103,7 @@ static double score_of(uint64_t order)
 
 uint8_t element_section_of(enum key_type type)
 {
-    if (type == KEY_LIST || type == KEY_CHUNKED_STRING) return ELEMENT_POSITION;
+    if (type == KEY_LIST || key_type_has_chunks(type)) return ELEMENT_POSITION;
     if (type == KEY_STREAM) return ELEMENT_ENTRY;
     return type == KEY_ZSET ? ELEMENT_SCORE : ELEMENT_NAME;
 }

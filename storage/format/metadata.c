@@ -9,8 +9,10 @@
     (METADATA_SUBKEYS | METADATA_FRACTIONS | METADATA_FRESH | METADATA_UNTOLD | METADATA_STREAM |  \
      METADATA_HOLES | METADATA_FLAT | METADATA_LONG_NAMES)
 #define EMBEDDED_HEADER_SIZE 4u
+#define FILTER_KIND_BLOOM 1u
 
-STATIC_CHECK(METADATA_STREAM_SIZE <= VALUE_INLINE_MAX,
+STATIC_CHECK(METADATA_STREAM_SIZE <= VALUE_INLINE_MAX &&
+                 KEY_BLOOM_METADATA_SIZE <= VALUE_INLINE_MAX,
              "deleting a key must find its elements without a disk read");
 
 static bool has_name(enum key_type type)
@@ -47,7 +49,8 @@ void metadata_encode(const struct metadata *metadata, struct buf *out)
     put_u64(at + 23, metadata->count);
     put_u64(at + 31, metadata->first);
     put_u64(at + 39, metadata->end);
-    if (is_stream) buf_u64(out, metadata->added_count);
+    if (is_stream || metadata->is_filter) buf_u64(out, metadata->added_count);
+    if (metadata->is_filter) buf_u8(out, FILTER_KIND_BLOOM);
     if (metadata->has_tombstones) buf_u8(out, 1);
 }
 
@@ -100,14 +103,18 @@ bool metadata_decode(struct slice value, struct metadata *metadata)
     metadata->has_tombstones = value.size == METADATA_SUBKEYS_SIZE + 1 &&
                                at[METADATA_SUBKEYS_SIZE] == 1;
     if (value.size !=
-        (is_stream ? METADATA_STREAM_SIZE : METADATA_SUBKEYS_SIZE + metadata->has_tombstones))
-        return false;
+        (is_stream ? METADATA_STREAM_SIZE : METADATA_SUBKEYS_SIZE + metadata->has_tombstones)) {
+        metadata->is_filter = !is_stream && value.size == KEY_BLOOM_METADATA_SIZE &&
+                              at[KEY_BLOOM_METADATA_SIZE - 1] == FILTER_KIND_BLOOM;
+        if (!metadata->is_filter) return false;
+    }
     metadata->id = element_id_at(at + 3);
     metadata->delta = element_id_at(at + 13);
     metadata->count = get_u64(at + 23);
     metadata->first = get_u64(at + 31);
     metadata->end = get_u64(at + 39);
-    if (is_stream) metadata->added_count = get_u64(at + METADATA_SUBKEYS_SIZE);
+    if (is_stream || metadata->is_filter)
+        metadata->added_count = get_u64(at + METADATA_SUBKEYS_SIZE);
     return metadata->count > 0 || is_stream;
 }
 

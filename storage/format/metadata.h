@@ -13,6 +13,7 @@
  *              47 u8 1, only in a sorted set that may have range tombstones
  *   stream     as subkeys, but the count may be 0;   31 its last id   47 u64 count of all entries that were added
  *   string     as subkeys, with the count of stored chunks;   31 u32 size   35 u32 chunk size   39 u64 bits that are 1
+ *   filter     as a string;   47 u64 count of items   55 u8 1: a Bloom filter. Requires cluster version 9.
  *
  * A command that removes the last element or the key writes a delete effect. That effect carries the type, and both
  * events in the low bytes of its expiry. */
@@ -107,6 +108,7 @@ struct metadata {
     uint8_t flags;
     uint8_t events[2];
     bool has_tombstones; /* Applies only while the sorted set's PURGE task exists. */
+    bool is_filter;      /* The key is a KEY_BLOOM. */
     uint64_t count;
     struct slice embedded; /* Borrowed; pass to metadata_element_read(). */
     struct element_id id;
@@ -126,7 +128,7 @@ struct metadata {
             uint64_t bit_count;
         };
     };
-    uint64_t added_count;
+    uint64_t added_count; /* All entries that were added to a stream, or the items of a filter. */
 };
 
 /* Both append to @out. For an embedded collection, encode each element after the metadata, and for a

@@ -29,7 +29,7 @@ static inline bool space_has_elements(uint16_t space)
     return space % 2u == 1;
 }
 
-/* Stored in three bits of an effect's flags. */
+/* Stored in three bits of an effect's flags, except for KEY_BLOOM. */
 enum key_type {
     KEY_STRING,
     KEY_LIST,
@@ -39,8 +39,26 @@ enum key_type {
     KEY_STREAM,
     KEY_JSON,
     KEY_CHUNKED_STRING, /* Stored like a collection (string_chunk.h). */
+    KEY_STORED_TYPES,
+    /* A Bloom filter is stored as a chunked string with longer metadata. Only the two conversions below know that:
+     * effect_type() and keydir_info() report KEY_BLOOM, so no code for strings can mistake a filter for one. */
+    KEY_BLOOM = KEY_STORED_TYPES,
     KEY_TYPES,
 };
+#define KEY_BLOOM_METADATA_SIZE 56u
+#define KEY_TYPE_STORED(type)                                                                      \
+    ((uint32_t)(type) == KEY_BLOOM ? (uint32_t)KEY_CHUNKED_STRING : (uint32_t)(type))
+static inline enum key_type key_type_of(uint32_t stored, uint64_t value_size)
+{
+    return stored == KEY_CHUNKED_STRING && value_size == KEY_BLOOM_METADATA_SIZE
+               ? KEY_BLOOM
+               : (enum key_type)stored;
+}
+/* Its subkeys are chunks (string_chunk.h). */
+static inline bool key_type_has_chunks(uint32_t type)
+{
+    return type == KEY_CHUNKED_STRING || type == KEY_BLOOM;
+}
 static inline bool key_type_is_string(uint32_t type)
 {
     return type == KEY_STRING || type == KEY_CHUNKED_STRING;

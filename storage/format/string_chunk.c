@@ -2,8 +2,14 @@
 
 bool string_chunk_metadata(struct slice value, struct metadata *metadata)
 {
+    return string_chunk_metadata_of(KEY_CHUNKED_STRING, value, metadata);
+}
+
+bool string_chunk_metadata_of(enum key_type type, struct slice value, struct metadata *metadata)
+{
+    const uint64_t size = type == KEY_BLOOM ? KEY_BLOOM_METADATA_SIZE : METADATA_SUBKEYS_SIZE;
     const uint8_t optional = METADATA_FRESH | METADATA_UNTOLD;
-    if (value.size != METADATA_SUBKEYS_SIZE || !metadata_decode(value, metadata)) return false;
+    if (value.size != size || !metadata_decode(value, metadata)) return false;
     return (metadata->flags & ~optional) == METADATA_SUBKEYS &&
            element_id_is_none(&metadata->delta) && metadata->string_size > 0 &&
            metadata->string_size <= STRING_SIZE_MAX + STRING_OVERHANG_SIZE &&

@@ -33,7 +33,7 @@ enum keydir_flag {
 #define KEYDIR_FLAGS 15u     /* All of them. */
 static inline uint32_t keydir_flags(enum key_type type, bool is_packed)
 {
-    return (uint32_t)type << KEYDIR_TYPE_SHIFT | (is_packed ? KEYDIR_PACKED : 0);
+    return KEY_TYPE_STORED(type) << KEYDIR_TYPE_SHIFT | (is_packed ? KEYDIR_PACKED : 0);
 }
 
 /* What a change made garbage: a put, as large as it lies on disk. */
@@ -103,7 +103,7 @@ static inline struct keydir_info keydir_info(const struct keydir_entry *entry)
         .place = {.file = entry->file, .offset = entry->offset * PLACE_UNIT},
         .is_packed = entry->is_packed,
         .is_inline = is_inline,
-        .type = entry->type,
+        .type = (uint8_t)key_type_of(entry->type, entry->value_size),
         .inline_value = is_inline ? slice_of(key.data + key.size, entry->value_size)
                                   : slice_of(NULL, 0),
     };

@@ -23,7 +23,7 @@ static struct effect read_effect(struct reader *in)
                             .space = (flags & IS_SUBKEY) != 0,
                             .key = reader_bytes(in, key_size)};
     if (effect.space == 0 && !reserved_key(effect.key))
-        effect.flags = EFFECT_FLAGS_OF((flags & TYPE_MASK) % KEY_TYPES);
+        effect.flags = EFFECT_FLAGS_OF((flags & TYPE_MASK) % KEY_STORED_TYPES);
     if ((flags & IS_DELETE) != 0) return effect;
     effect.kind = EFFECT_PUT;
     effect.expiry_ms = expiries[flags >> EXPIRY_SHIFT];

@@ -47,7 +47,7 @@ static void add_effect(struct reader *reader, struct migration_shift *shift, str
                             .key = keys[choice / 2 % 5]};
     effect.expiry_ms = reader_u64(reader);
     if (effect.kind == EFFECT_PUT) {
-        effect.flags = EFFECT_FLAGS_OF(reader_u8(reader) % KEY_TYPES);
+        effect.flags = EFFECT_FLAGS_OF(reader_u8(reader) % KEY_STORED_TYPES);
         effect.value = take(reader);
     }
     if (effect.key.size == 0) return;

@@ -32,7 +32,7 @@ static void add_effect(struct txn_fixture *fixture, struct reader *in, struct bu
     if (effect.kind == EFFECT_FLUSH) effect.flags &= EFFECT_FLAG_JOINED;
     if (effect.kind == EFFECT_FLUSH) effect.space &= 2;
     if (effect.kind == EFFECT_PUT && prefix >= 6)
-        effect.flags |= EFFECT_FLAGS_OF(flags % KEY_TYPES);
+        effect.flags |= EFFECT_FLAGS_OF(flags % KEY_STORED_TYPES);
     if (effect.kind != EFFECT_PUT) effect.value = (struct slice){0};
     if (effect.kind != EFFECT_FLUSH) effect.key = buf_slice(key);
     if (!in->bad && (effect.kind == EFFECT_FLUSH || key->size > 0))

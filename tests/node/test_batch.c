@@ -371,7 +371,7 @@ TEST(batch, a_flush_hides_both_spaces_of_its_database_until_it_is_undone)
     struct batches batches;
     const struct slice key = slice_text("k");
     batches_init(&batches);
-    for (uint16_t space = 0; space < KEY_TYPES; space++) {
+    for (uint16_t space = 0; space < KEY_STORED_TYPES; space++) {
         batches_add(&batches, &(struct effect){.kind = EFFECT_PUT,
                                                .flags = EFFECT_FLAGS_OF(space),
                                                .space = space,
@@ -385,7 +385,7 @@ TEST(batch, a_flush_hides_both_spaces_of_its_database_until_it_is_undone)
                     &(struct effect){.kind = EFFECT_FLUSH, .space = space_of_keys(i % 3)});
     }
     batches_rollback(&batches, &mark);
-    for (uint16_t space = 0; space < KEY_TYPES; space++) {
+    for (uint16_t space = 0; space < KEY_STORED_TYPES; space++) {
         const struct batch_hit hit = batches_find(&batches, space, key);
         EXPECT_EQ(hit.is_hidden, space_database(space) == 1);
         EXPECT_EQ(batches_touched(&batches, space, key, since, true), hit.is_hidden);

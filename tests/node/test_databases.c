@@ -205,10 +205,10 @@ TEST(databases, options_and_the_cluster_face_bound_them)
 TEST(databases, the_state_hash_tells_spaces_and_types_apart_and_is_counted_anew_in_all)
 {
     struct spaces spaces;
-    uint64_t hashes[SPACE_COUNT * KEY_TYPES];
+    uint64_t hashes[SPACE_COUNT * KEY_STORED_TYPES];
     const struct slice key = slice_text("k");
     spaces_init(&spaces, 1);
-    for (uint32_t i = 0; i < SPACE_COUNT * KEY_TYPES; i++) {
+    for (uint32_t i = 0; i < SPACE_COUNT * KEY_STORED_TYPES; i++) {
         SPACES_EACH(space, spaces.made) (void)keydir_remove(spaces.keydirs[space], key, NULL);
         keydir_put(spaces_keydir(&spaces, i % SPACE_COUNT), key, key,
                    keydir_flags(i / SPACE_COUNT, false), 1, 0, (struct place){0}, NULL);

@@ -18,7 +18,7 @@ TEST(type, every_type_has_a_row_and_is_found_by_name)
 TEST(type, rdb_code_is_read_back_as_the_same_type)
 {
     const struct rdb_scratch room = {0};
-    for (enum key_type type = 0; type < KEY_TYPES; type++) {
+    for (enum key_type type = 0; type < KEY_STORED_TYPES; type++) {
         if (type == KEY_STREAM) continue;
         const struct rdb_value value = {
             .code = type_table[type].rdb_code,

@@ -33,7 +33,7 @@ static inline void some_place(struct effect *effect, uint64_t number, uint64_t d
 {
     effect->space = some_space(number);
     if (effect->kind == EFFECT_FLUSH) effect->space = space_of_keys(space_database(effect->space));
-    if (effect->kind <= EFFECT_DELETE) effect->flags |= EFFECT_FLAGS_OF(dice % KEY_TYPES);
+    if (effect->kind <= EFFECT_DELETE) effect->flags |= EFFECT_FLAGS_OF(dice % KEY_STORED_TYPES);
 }
 
 #endif

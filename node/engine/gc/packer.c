@@ -61,7 +61,7 @@ static uint64_t hash_of(const struct element_id *id)
 
 static bool has_ranked_blocks(enum key_type type)
 {
-    return keyed_block_is_type(type) && type != KEY_CHUNKED_STRING;
+    return keyed_block_is_type(type) && !key_type_has_chunks(type);
 }
 
 /* NULL while no database has had subkeys. */
@@ -306,9 +306,8 @@ static enum packer_outcome visit(struct packer *packer, struct packer_work *work
     if (progress->use_count > 0 && !packer_is_packing_all(shard)) {
         defer(packer, &metadata.id);
         /* A packed string has no size limit, so it needs a use for each chunk however many there are. */
-        const bool is_worthwhile = type == KEY_CHUNKED_STRING
-                                       ? progress->use_count >= metadata.count
-                                       : keyed_block_is_type(type);
+        const bool is_worthwhile = key_type_has_chunks(type) ? progress->use_count >= metadata.count
+                                                             : keyed_block_is_type(type);
         return is_worthwhile ? unpack(packer, work) : PACKER_END;
     }
     if (has_ranked_blocks(type) && metadata.count > PACKABLE_COUNT_MAX)

@@ -44,7 +44,7 @@ static bool is_packable(enum key_type type, const struct keydir_entry *entry)
     if (entry->has_expiry || entry->value_size > BLOCK_VALUE_SIZE_MAX) return false;
     if (!keyed_block_is_type(type)) return keyed_block_name(key).size == block_name_size(type);
     return keyed_block_may_hold(key) &&
-           (type == KEY_CHUNKED_STRING || entry->value_size <= KEYED_BLOCK_FIELD_SIZE_MAX);
+           (key_type_has_chunks(type) || entry->value_size <= KEYED_BLOCK_FIELD_SIZE_MAX);
 }
 
 /* Adds subkeys from the start of @span, or for the front of a list from its end. Returns what writing them logged. */

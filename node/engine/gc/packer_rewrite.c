@@ -307,7 +307,7 @@ static void put_loose(struct rewrite *rewrite, struct slice key, struct slice va
     const struct packer_work *work = rewrite->work;
     struct effect effect = {.kind = EFFECT_PUT, .key = key, .value = value};
     rewrite->scratch.size = 0;
-    if (work->target.type == KEY_CHUNKED_STRING && value.size > VALUE_INLINE_MAX &&
+    if (key_type_has_chunks(work->target.type) && value.size > VALUE_INLINE_MAX &&
         value.size <= work->shard->config->compress_above_size &&
         compress_pack(value, &rewrite->scratch) && rewrite->scratch.size <= value.size / 2) {
         effect.flags = EFFECT_FLAG_LZ4;

@@ -127,6 +127,7 @@ static bool is_supported(const struct eval *eval, const struct effect *effect)
     if (space_has_elements(effect->space) ? !stream_notes_is_extension(effect->key, effect->value)
                                           : type < KEY_JSON && !migration_wire_is_flat(effect))
         return true;
+    if (type == KEY_BLOOM) return cluster_version_use(eval->shard, WIRE_LEVEL_FINALIZE);
     return cluster_version_use(eval->shard, type == KEY_JSON ? WIRE_LEVEL_JSON : WIRE_LEVEL_CHUNKS);
 }
 
