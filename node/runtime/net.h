@@ -103,6 +103,8 @@ struct net {
     /* Reads aclfile again; may be NULL. @ticket is 0 at first. ERR_AGAIN: call again later with the same @ticket, or
      * give up. Other errors come with a @message. */
     enum err (*load_users)(void *context, uint64_t *ticket, char *message);
+    /* Likewise, but replaces aclfile with the current users. */
+    enum err (*save_users)(void *context, uint64_t *ticket, char *message);
     /* NULL unless the node runs as redis-server. Makes temporary data permanent, or @message says why it cannot. */
     bool (*save)(void *context, char *message);
     /* Likewise. Stops the node. The client sees the end of @connection (may be NULL) only at exit. */
