@@ -11,7 +11,7 @@ import tempfile
 import harness
 from certs import Certs
 from harness import Client, Cluster, Lost, ReplyError, Unsent, free_port, wait_until
-from redis_mode import READY, Case, Server, UnixClient
+from redis_mode import NOBODY, READY, Case, Server, UnixClient
 
 NO_SAVE = ("--save", "")
 
@@ -122,6 +122,32 @@ class Access(Case):
         self.assertIn("PONG", ping(self.start("--protected-mode", "no", "--bind", "-192.0.2.2", "192.0.2.1"), "192.0.2.1"))
         self.assert_rejected("not an address of this machine", "--bind", "127.0.0.1", "192.0.2.2")
         self.assert_rejected("http without TLS", "--http", ":8379")
+
+
+class Launchers(Case):
+    def test_the_log_has_the_line_that_testcontainers_awaits(self):
+        self.assertIn(f"* {READY}", self.start("--loglevel", "warning").log.read_text())
+
+    def test_others_may_have_access_to_the_volume(self):
+        (self.top / "key").write_text(os.urandom(32).hex())
+        (self.top / "key").chmod(0o640)
+        for flags in (("--encryption-key-file", self.top / "key"), ("--data", "named", "--dbfilename", "other.rdb")):
+            for count, mode in enumerate(("g+rwX,g+s", "a+rwX", "g+rwX"), 1):
+                server = self.start(*flags)
+                self.assertEqual(server.call("INCR", "starts"), count)
+                server.stop()
+                subprocess.run(["chmod", "-R", mode, self.dir], check=True)
+
+    def test_root_becomes_the_owner_of_the_data(self):
+        if not harness.is_root():
+            self.skipTest("needs root")
+        self.drop_privileges()
+        for count, prefix in enumerate((self.prefix, [], self.prefix), 1):
+            self.prefix = prefix
+            server = self.start()
+            self.assertEqual(server.call("INCR", "starts"), count)
+            server.stop()
+            self.assertEqual({path.stat().st_uid for path in self.dir.rglob("*")}, {NOBODY})
 
 
 class Shutdown(Case):

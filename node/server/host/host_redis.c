@@ -12,9 +12,13 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_redis_conf.h"
+#include "node/server/host/host_redis_owner.h"
 #include "node/server/host/host_signal.h"
 #include "raft/peer.h"
 #include "storage/base/check.h"
+
+/* The asterisk is Redis' mark for the level notice. Testcontainers for Go waits for it, too. */
+#define READY "* Ready to accept connections "
 
 static const char usage[] =
     "Usage: redis-server [redis.conf] [--DIRECTIVE VALUE ...] [-]\n"
@@ -100,6 +104,7 @@ int host_redis_run(int argc, char **argv)
     enum err err = host_redis_conf_load(&options, &redis.conf, &config, message);
     if (err == OK) err = parse_budget(&redis, message);
     if (err == OK) err = set_up_process(&redis, message);
+    if (err == OK) err = host_redis_owner_adopt(&config, message);
     if (err == OK) err = host_redis_data_open(&redis.data, &redis.conf, message);
     if (err != OK) {
         host_log_refusal(message);
@@ -107,6 +112,7 @@ int host_redis_run(int argc, char **argv)
         return EXIT_BAD_CONFIG;
     }
 
+    host_redis_owner_restrict(config.data);
     host_log_printf(1, "redis_data", "FlashKV " KV_VERSION " as redis-server, pid=%d: %s %s",
                     (int)getpid(),
                     redis.data.is_temporary ? "persistence is off, so stopping deletes"
@@ -151,9 +157,9 @@ enum err host_redis_start(struct host_redis *redis, struct core *core, char *mes
 void host_redis_ready(struct host_redis *redis)
 {
     const struct config *config = redis->conf.config;
-    if (config->client.port != 0) host_log_always("ready", "Ready to accept connections tcp");
-    if (config->unix_socket[0] != 0) host_log_always("ready", "Ready to accept connections unix");
-    if (config->tls_client.port != 0) host_log_always("ready", "Ready to accept connections tls");
+    if (config->client.port != 0) host_log_always("ready", READY "tcp");
+    if (config->unix_socket[0] != 0) host_log_always("ready", READY "unix");
+    if (config->tls_client.port != 0) host_log_always("ready", READY "tls");
     host_daemon_ready(&redis->daemon);
 }
 

@@ -18,7 +18,7 @@
 #include "node/server/host/host_tree.h"
 #include "storage/base/hash.h"
 
-#define ROOT "flashkv-data"
+#define ROOT HOST_REDIS_DATA_ROOT
 #define DATA "data"
 #define TEMPORARY "temporary"
 #define KEEP "keep"

@@ -21,6 +21,7 @@
 
 #include "node/config/redis_conf.h"
 
+#define HOST_REDIS_DATA_ROOT "flashkv-data"
 #define HOST_REDIS_DATA_ROOT_SIZE 512u
 #define HOST_REDIS_DATA_INSTANCE_SIZE 800u
 
