@@ -38,6 +38,8 @@ struct net_line {
 struct buf;
 struct ceiling;       /* node/engine/memory/ceiling.h */
 struct password_work; /* node/session/password.h */
+struct saves;         /* node/runtime/saves.h */
+struct slice;
 
 /* A replica of a shard other than shard 0. It runs in a core of its own. */
 struct net_shard {
@@ -105,7 +107,13 @@ struct net {
     enum err (*load_users)(void *context, uint64_t *ticket, char *message);
     /* Likewise, but replaces aclfile with the current users. */
     enum err (*save_users)(void *context, uint64_t *ticket, char *message);
-    /* NULL unless the node runs as redis-server. Makes temporary data permanent, or @message says why it cannot. */
+    /* Gives the next @bytes of an RDB file for the SYNC of session @id, which are valid until the next call; may be NULL.
+     * @ticket is 0 at first. ERR_MORE: there are bytes. ERR_AGAIN: there are none yet. OK: the file is complete. Other
+     * errors come with a @message. */
+    enum err (*export_read)(void *context, uint64_t id, bool is_functions_only, uint64_t *ticket,
+                            struct slice *bytes, char *message);
+    struct saves *saves; /* NULL unless the node runs as redis-server. */
+    /* Likewise. Makes temporary data permanent, or @message says why it cannot. */
     bool (*save)(void *context, char *message);
     /* Likewise. Stops the node. The client sees the end of @connection (may be NULL) only at exit. */
     void (*shutdown)(void *context, void *connection, bool is_nosave);
