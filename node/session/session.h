@@ -73,15 +73,16 @@ struct session {
     bool is_followed; /* One of its requests is timed (node/monitoring/stages.h). */
     bool
         is_internal; /* The client is on the members' network (node/replication/discovery/advertise.h). */
-    uint8_t protocol; /* RESP version: 2 or 3. */
-    uint8_t database; /* As the client names it (node/engine/databases.h). */
-    uint8_t mode;     /* enum client_mode */
-    uint8_t mute;     /* enum session_mute */
-    bool is_readonly; /* READONLY: a follower serves its reads. */
-    bool debugs;      /* SCRIPT DEBUG: the client expects that scripts change nothing. */
-    bool redirects;   /* CLIENT CAPA redirect: it prefers a redirect to forwarding. */
-    bool closing;     /* It runs no more commands, and closes once all output is sent. */
-    bool is_eof;      /* The client has half-closed: close once all commands are answered. */
+    uint8_t protocol;     /* RESP version: 2 or 3. */
+    uint8_t database;     /* As the client names it (node/engine/databases.h). */
+    uint8_t mode;         /* enum client_mode */
+    uint8_t mute;         /* enum session_mute */
+    uint8_t sync_options; /* REPLCONF (node/server/commands/cmd_sync.h) */
+    bool is_readonly;     /* READONLY: a follower serves its reads. */
+    bool debugs;          /* SCRIPT DEBUG: the client expects that scripts change nothing. */
+    bool redirects;       /* CLIENT CAPA redirect: it prefers a redirect to forwarding. */
+    bool closing;         /* It runs no more commands, and closes once all output is sent. */
+    bool is_eof;          /* The client has half-closed: close once all commands are answered. */
     bool is_parked;
     bool write_blocked; /* The socket accepted less than was offered, or see audit_number. */
     bool paused;        /* The host has stopped reading from the socket. */
