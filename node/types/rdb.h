@@ -113,6 +113,8 @@ struct rdb_file {
     struct rdb_input in;
     const char *wrong; /* Why reading cannot continue; NULL: no error. */
     bool is_aof;       /* The error is that the input is an append-only file, or part of one. */
+    /* Set by the caller: it replays the rest of an append-only file, whose base or preamble this is. */
+    bool is_aof_base;
     uint16_t version;
     uint64_t database; /* Database of the last key. */
     /* Set at the end: the checksum of all preceding bytes; 0: none was written. */

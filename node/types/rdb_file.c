@@ -179,7 +179,7 @@ static void read_aux_field(struct rdb_file *file, const struct rdb_scratch *room
     const struct rdb_string value = rdb_string_read(&file->in);
     rdb_work(room, name.bytes.size + value.bytes.size);
     const char one = value.first == RDB_STRING_INT ? 1 : '1';
-    if (file->in.bad ||
+    if (file->in.bad || file->is_aof_base ||
         !slice_equal(rdb_view_prefix(value.source, value.bytes, 2), slice_of(&one, 1)))
         return;
     const struct slice text = rdb_view_prefix(name.source, name.bytes, sizeof "aof-preamble");
@@ -212,7 +212,7 @@ static void check_trailer(struct rdb_file *file)
     bool is_mark = rest.size == EOF_MARK_SIZE;
     for (uint64_t i = 0; is_mark && i < rest.size; i++)
         is_mark = rest.data[i] != 0 && strchr("0123456789abcdef", rest.data[i]) != NULL;
-    if (rest.size == 0 || is_mark) return;
+    if (rest.size == 0 || is_mark || file->is_aof_base) return;
     file->wrong = "unknown data follows its end; make a new copy of the file";
     if (has_commands(rest)) reject_aof(file, "it is an append-only file with an RDB preamble");
 }
