@@ -111,7 +111,12 @@ const struct metrics_section *metrics_section(uint32_t at); /* NULL past the end
 /* Values computed from this node's local state. */
 struct metrics_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
-    uint64_t port, time_us, time_s, uptime_s, uptime_days, clients_max, io_threads, polled_us;
+    const char *rdb_status;
+    uint64_t rdb_changes, rdb_saved_s, rdb_saves;
+    char rdb_last_duration[24], rdb_current_duration[24];
+    const char *rdb_last_duration_s, *rdb_current_duration_s; /* As text, because they may be -1. */
+    bool is_saving;
+    uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_io_threads, is_cpu_starved, is_polling;
     uint64_t input_size, output_size;
     uint64_t disk_reads_queued, disk_read_window, disk_read_baseline_us, disk_paused_us;

@@ -16,6 +16,7 @@
 #include "node/metrics/metrics_series.h"
 #include "node/metrics/shard_sums.h"
 #include "node/monitoring/readiness.h"
+#include "node/monitoring/save_status.h"
 #include "node/monitoring/stalls.h"
 #include "node/monitoring/vitals.h"
 #include "node/pubsub/feeds/feed.h"
@@ -161,6 +162,23 @@ static void collect_scheduler(const struct disk_stats *stats, struct metrics_nod
     node->disk_paused_us = stats->paused_us;
 }
 
+static void collect_saves(const struct core *core, struct metrics_node *node)
+{
+    const struct save_status status = save_status_get(core);
+    const bool is_full = core->net->saves == NULL && node->is_full_here;
+    node->rdb_status = status.has_failed || is_full ? "err" : "ok";
+    node->rdb_changes = status.change_count;
+    node->rdb_saved_s = status.saved_s;
+    node->rdb_saves = status.save_count;
+    node->is_saving = status.is_in_progress;
+    (void)snprintf(node->rdb_last_duration, sizeof node->rdb_last_duration, "%lld",
+                   (long long)status.last_duration_s);
+    (void)snprintf(node->rdb_current_duration, sizeof node->rdb_current_duration, "%lld",
+                   (long long)status.current_duration_s);
+    node->rdb_last_duration_s = node->rdb_last_duration;
+    node->rdb_current_duration_s = node->rdb_current_duration;
+}
+
 static void collect_node(struct metrics *metrics)
 {
     struct core *core = metrics->core;
@@ -188,7 +206,6 @@ static void collect_node(struct metrics *metrics)
                      ->port;
     node->run_id = core->run_id;
     node->time_us = shard->now.wall_ms * 1000;
-    node->time_s = shard->now.wall_ms / 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
     node->is_cpu_starved = stalls_is_cpu_starved(core);
@@ -224,6 +241,7 @@ static void collect_node(struct metrics *metrics)
     collect_roles(core, metrics->session, is_tls, node);
     collect_tls(&core->tls, node);
     collect_backups(core, node);
+    collect_saves(core, node);
     collect_encryption(core->disk->keyring, node);
     char warning[ERR_MESSAGE_SIZE];
     node->is_open = users_are_open(core->users);
