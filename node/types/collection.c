@@ -11,6 +11,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/format/flat.h"
+#include "storage/format/insertion_order.h"
 #include "storage/format/string_chunk.h"
 
 #define CHAIN_COUNT 8u /* Average chain length at which the table grows. */
@@ -150,6 +151,7 @@ static FLATTEN NOINLINE void finish(struct eval *eval)
         if (collection->staged != NULL ||
             (collection->is_changed && collection_is_oversized(collection)))
             collection_flat_finish(collection);
+        if (collection->order != NULL) collection_small_write(collection);
     }
 
     LIST_EACH(struct collection, collection, &eval->task->collections->listed, listed) {
@@ -362,8 +364,8 @@ bool collection_is_small(const struct collection *collection)
     if (collection_is_flat(collection)) return false;
     /* Release 0.3 keeps the flag however much it adds. */
     return !collection_has_subkeys(collection) ||
-           (collection_is_busy(collection) && collection->type != KEY_LIST &&
-            collection->metadata.count <= METADATA_EMBEDDED_COUNT_MAX);
+           (collection_has_small_flag(collection) &&
+            collection->metadata.count <= INSERTION_ORDER_COUNT_MAX);
 }
 
 /* ---- changes --------------------------------------------------------------------------------------------- */
@@ -399,6 +401,7 @@ void collection_clear(struct collection *collection)
     collection_change(collection);
     collection->metadata = (struct metadata){.events = {events[0], events[1]}};
     collection->size = 0;
+    collection->order = NULL;
     collection->replaces = true;
 }
 

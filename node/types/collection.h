@@ -40,7 +40,7 @@ void collection_expect_new_names(struct collection *collection);
 enum key_type collection_type(struct eval *eval, struct slice key);
 bool collection_exists(const struct collection *collection);
 uint64_t collection_count(const struct collection *collection);
-/* True if it is embedded, or has subkeys only because it is busy. */
+/* True if it is embedded, or is presented as if it were (collection_small.c). */
 bool collection_is_small(const struct collection *collection);
 /* Names the event that subscribers receive if the collection is modified. At most two events. */
 void collection_event(struct collection *collection, enum metadata_event event);

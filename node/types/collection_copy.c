@@ -10,7 +10,7 @@ bool collection_copy_subkeys(struct collection *to, struct collection *from)
     struct collection_pair pair;
     if (from->type == KEY_LIST || metadata->count <= METADATA_EMBEDDED_COUNT_MAX ||
         metadata->has_tombstones || (metadata->dues[0] | metadata->dues[1]) != 0 ||
-        packed_exists(from))
+        collection_has_small_flag(from) || packed_exists(from))
         return false;
     collection_subkeys_begin(to);
     to->metadata.flags |= metadata->flags & METADATA_LONG_NAMES;

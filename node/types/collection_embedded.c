@@ -75,6 +75,7 @@ void collection_embedded_convert(struct collection *collection)
 {
     const uint64_t count = collection->metadata.count;
     const bool had_new_names = collection->has_new_names;
+    const bool stays_small = collection_small_fits(collection);
     collection->has_new_names = true;
     collection_subkeys_begin(collection);
     for (uint64_t i = 0; i < count; i++) {
@@ -87,6 +88,7 @@ void collection_embedded_convert(struct collection *collection)
         }
     }
     collection->has_new_names = had_new_names;
+    if (stays_small) collection_small_begin(collection);
 }
 
 struct element *collection_embedded_extend(struct collection *collection)

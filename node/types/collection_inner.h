@@ -3,7 +3,8 @@
  *   collection.c            opening collections, and writing their metadata when the task ends
  *   collection_embedded.c   small collections: an array in task memory
  *   collection_flat.c       stored results of medium size: one value, which is read in place
- *   collection_busy.c       small collections that change often: subkeys, and their order
+ *   collection_busy.c       converting small collections that change often to subkeys
+ *   collection_small.c      the insertion order of subkeys, up to the limits of Redis' listpacks
  *   collection_subkeys.c    large collections: subkeys, written in place, to a shadow or to a delta
  *   collection_name.c       access by name
  *   collection_walk.c       reading by rank
@@ -63,7 +64,8 @@ struct collection {
     struct names
         *staged; /* The members of a result whose `elements` are not in order yet; else NULL. */
 
-    struct blocks *blocks; /* blocks.h; NULL: it has none. */
+    struct collection_order *order; /* With METADATA_SMALL; NULL: not read yet. */
+    struct blocks *blocks;          /* blocks.h; NULL: it has none. */
     struct collection_buffer got;
     struct buf *record;         /* For encoding long names; NULL: not needed yet. */
     uint64_t next_tie_rank;     /* A hint: the stored rank after the last member with a tie. */
@@ -88,10 +90,9 @@ static inline bool collection_is_oversized(const struct collection *collection)
             collection->size > METADATA_EMBEDDED_SIZE_MAX);
 }
 
-/* Not for lists. */
-static inline bool collection_is_busy(const struct collection *collection)
+static inline bool collection_has_small_flag(const struct collection *collection)
 {
-    return (collection->metadata.flags & METADATA_SMALL) != 0;
+    return (collection->metadata.flags & METADATA_SMALL) != 0 && collection->type != KEY_LIST;
 }
 /* Whether it is a list whose positions follow from the ranks. */
 static inline bool collection_is_dense(const struct collection *collection)
@@ -160,11 +161,22 @@ void collection_embedded_convert(struct collection *collection); /* To subkeys. 
 #define COLLECTION_BUSY_SIZE_MIN 320u /* Up to this size, subkeys would log as much. */
 /* Call before the metadata of a larger embedded collection is written. Converts it if it is busy. */
 void collection_busy_convert(struct collection *collection);
-/* Call these after a change of a collection with METADATA_SMALL. */
-void collection_busy_put(struct collection *collection, const struct element *element, bool is_new);
-void collection_busy_remove(struct collection *collection, struct slice name);
+
+/* collection_small.c */
+/* Whether the `elements` are within Redis' limits, so that their subkeys are to get METADATA_SMALL. */
+bool collection_small_fits(const struct collection *collection);
+/* The same for a collection whose subkeys lack that flag, as those of earlier releases do. Reads them. */
+bool collection_small_is_compact_in_redis(struct collection *collection);
+/* Sets the flag. Call after the `elements` were converted to subkeys. */
+void collection_small_begin(struct collection *collection);
+/* Call these after a change of a collection with the flag. */
+void collection_small_put(struct collection *collection, const struct element *element,
+                          bool is_new);
+void collection_small_remove(struct collection *collection, struct slice name);
+/* Writes `order` if it has changed. Call before the metadata is written. May pause. */
+void collection_small_write(struct collection *collection);
 /* Reads all elements of a new @walk over such a hash or set into its run, in the order of an embedded one. */
-void collection_busy_sort(struct collection_walk *walk);
+void collection_small_sort(struct collection_walk *walk);
 
 /* collection_subkeys.c */
 /* Assigns an id to the collection, which starts without elements. */

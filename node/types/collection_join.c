@@ -14,7 +14,7 @@ struct collection_join {
 
 static bool is_in_hash_order(const struct collection *set)
 {
-    return collection_has_subkeys(set) && !collection_is_busy(set) &&
+    return collection_has_subkeys(set) && !collection_has_small_flag(set) &&
            !collection_has_long_names(set);
 }
 

@@ -323,8 +323,8 @@ bool collection_put(struct collection *collection, const struct element *element
     charge_work(collection, own.name);
     if (!collection_has_subkeys(collection)) return put_embedded(collection, &own);
     const bool is_new = collection_name_put(collection, &own);
-    if (collection_is_busy(collection) && collection->is_changed)
-        collection_busy_put(collection, &own, is_new);
+    if (collection_has_small_flag(collection) && collection->is_changed)
+        collection_small_put(collection, &own, is_new);
     return is_new;
 }
 
@@ -353,6 +353,6 @@ bool collection_remove(struct collection *collection, struct slice name)
     }
     delete_secondary(collection, &found);
     collection->metadata.count--;
-    if (collection_is_busy(collection)) collection_busy_remove(collection, name);
+    if (collection_has_small_flag(collection)) collection_small_remove(collection, name);
     return true;
 }

@@ -26,9 +26,9 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
 {
     struct collection_walk *walk = task_alloc(collection->eval, sizeof *walk);
     *walk = collection_walk_with(collection, rank, count, flags, NULL);
-    if (collection_is_busy(collection) && walk->section == ELEMENT_NAME && walk->left > 0 &&
+    if (collection_has_small_flag(collection) && walk->section == ELEMENT_NAME && walk->left > 0 &&
         collection_is_small(collection)) {
-        collection_busy_sort(walk);
+        collection_small_sort(walk);
     } else if (collection_has_subkeys(collection)) {
         walk->run = task_alloc(collection->eval,
                                (walk->left < COLLECTION_RUN_MAX ? walk->left : COLLECTION_RUN_MAX) *
@@ -286,7 +286,9 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
                                         uint64_t count, uint32_t flags, uint64_t *next)
 {
     *next = 0;
-    if (collection_is_small(collection) || collection_is_flat(collection))
+    if (collection_is_small(collection) || collection_is_flat(collection) ||
+        (cursor == 0 && count < collection->metadata.count &&
+         collection_small_is_compact_in_redis(collection)))
         return collection_walk(collection, 0, UINT64_MAX, flags);
     if (collection->metadata.has_tombstones)
         return collection_tombstones_scan(collection, cursor, count, flags, next);

@@ -32,8 +32,8 @@
 enum metadata_flag {
     METADATA_SUBKEYS = 1,
     METADATA_FRACTIONS = 2, /* A list may have positions that are longer than a u64. */
-    /* Not a list: it has subkeys only because it is busy (node/types/collection_busy.c). Release 0.3 keeps this bit
-     * and ignores it. */
+    /* Not a list: it is presented as if it were embedded (insertion_order.h). Release 0.3 keeps this bit and
+     * ignores it. */
     METADATA_SMALL = METADATA_FRACTIONS,
     /* The next two describe this change to a collection stored as subkeys. If neither is set, the effects before the
      * metadata are the complete change. */

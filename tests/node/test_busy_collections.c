@@ -126,7 +126,7 @@ static void expect_set_like_embedded(const char *prefix)
         on_both_with("srem", "%s1%09u", prefix, i * 74 % 100);
         on_both_with("sadd", "%s1%09u", prefix, 200 - i);
     }
-    EXPECT_EQ(subkey_count(), 45 + 1);
+    EXPECT_EQ(subkey_count(), 45 + (*prefix != 0)); /* Integers need no order record. */
     on_both_with("sadd", "%s7", prefix);
     on_both("smembers", "");
     on_both("sscan", "0 count 2");
@@ -162,16 +162,16 @@ TEST(busy_collections, growth_or_a_field_expiry_ends_the_small_form)
 {
     begin_converting();
     make_busy_hash("h");
-    for (uint32_t i = 23; i < 128; i++) EXPECT_TEXT(ask("hset h %u 1", i), ":1 ");
+    for (uint32_t i = 23; i < 512; i++) EXPECT_TEXT(ask("hset h %u 1", i), ":1 ");
     EXPECT_TEXT(ask("object encoding h"), "$8 listpack ");
     EXPECT_TEXT(ask("hset h last 1"), ":1 ");
     EXPECT_TEXT(ask("hdel h last 23"), ":2 ");
     EXPECT_TEXT(ask("object encoding h"), "$9 hashtable ");
-    EXPECT_EQ(subkey_count(), 127);
+    EXPECT_EQ(subkey_count(), 511);
     make_busy_hash("e");
     EXPECT_TEXT(ask("hpexpire e 10 fields 1 hits"), "*1 :1 ");
     EXPECT_TEXT(ask("object encoding e"), "$9 hashtable ");
-    UNTIL(subkey_count() == 127 + 22)
+    UNTIL(subkey_count() == 511 + 22)
     end();
 }
 

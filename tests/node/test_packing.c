@@ -97,7 +97,7 @@ TEST(packing, clients_see_no_change)
 
     pack(256);
     EXPECT_EQ(fixture.core->stats.blocks_written, 7);
-    EXPECT_EQ(subkey_count(), 7 + 5 + 6); /* Blocks, masks and markers. */
+    EXPECT_EQ(subkey_count(), 7 + 5 + 6 + 1); /* Blocks, masks, markers and the hash's order. */
     EXPECT_TEXT(answer(1), "");
     EXPECT_TEXT(ask(reads), before);
     EXPECT_TEXT(ask("multi\r\nhdel h f7\r\nexec"), "+OK +QUEUED *1 :1 ");
@@ -128,6 +128,20 @@ TEST(packing, a_cold_collection_is_one_read_and_a_write_does_not_unpack_it)
     settle();
     EXPECT_EQ(subkey_count(), count + 5);
     EXPECT_EQ(fixture.core->stats.blocks_written, 0);
+    end_without_garbage();
+}
+
+TEST(packing, the_order_of_a_cold_hash_is_read_together_with_its_block)
+{
+    begin_with(100, 20);
+    pack(256);
+    drop_caches();
+    const uint64_t before = shard()->fetches.count;
+    post(0, "hkeys h");
+    UNTIL(shard()->fetches.count > before)
+    EXPECT_EQ(shard()->fetches.count - before, 2);
+    EXPECT_BEGINS(answer(0), "*100 $2 f1 $2 f2 $2 f3 $2 f4 ");
+    EXPECT_EQ(shard()->fetches.count - before, 2);
     end_without_garbage();
 }
 
@@ -300,7 +314,7 @@ TEST(packing, a_manual_compaction_does_not_wait_until_keys_are_idle)
     begin_with(200, 10);
     EXPECT_TEXT(ask("kv.compact"), "+OK ");
     UNTIL(strstr(ask("kv.disk"), "forced :0") != NULL)
-    EXPECT_EQ(subkey_count(), 18);
+    EXPECT_EQ(subkey_count(), 19);
     end_without_garbage();
 }
 

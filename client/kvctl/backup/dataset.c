@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "client/kvctl/backup/dataset_order.h"
 #include "node/types/rdb_function.h"
 #include "storage/format/compress.h"
 #include "storage/format/long_name.h"
@@ -110,6 +111,8 @@ void dataset_close(struct dataset *dataset)
     drop_overlay(dataset);
     buf_close(&dataset->unpacked);
     buf_close(&dataset->key);
+    buf_close(&dataset->sorted);
+    buf_close(&dataset->sorted_bytes);
     block_close(&dataset->block);
     *dataset = (struct dataset){0};
 }
@@ -616,7 +619,7 @@ bool dataset_element(const struct dataset_collection *collection, const struct d
     return dataset_require(dataset, is_valid && !isnan(element->score), BAD_ELEMENT);
 }
 
-bool dataset_next_element(struct dataset_elements *elements, struct element *element)
+static bool next_stored(struct dataset_elements *elements, struct element *element)
 {
     struct dataset_collection *collection = &elements->collection;
     struct dataset_item item;
@@ -632,6 +635,19 @@ bool dataset_next_element(struct dataset_elements *elements, struct element *ele
         if (!dataset_is_expired(collection->dataset, element->expiry_ms)) return true;
     }
     return false;
+}
+
+bool dataset_next_element(struct dataset_elements *elements, struct element *element)
+{
+    struct dataset *dataset = elements->collection.dataset;
+    if (!dataset_order_exists(&elements->collection)) return next_stored(elements, element);
+    if (!elements->is_sorted) {
+        dataset_order_begin(dataset);
+        while (next_stored(elements, element)) dataset_order_add(dataset, element);
+        dataset_order_sort(&elements->collection);
+        elements->is_sorted = true;
+    }
+    return dataset_order_at(dataset, elements->rank++, element);
 }
 
 uint64_t dataset_element_count(const struct dataset_collection *collection, uint64_t *due_ms)

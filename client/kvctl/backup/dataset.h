@@ -27,6 +27,7 @@ struct dataset {
     struct keydir *overlay[SPACE_COUNT];
     uint32_t flushed; /* A bit for each database that a committed intent flushes. */
     struct buf unpacked, key;
+    struct buf sorted, sorted_bytes; /* Copies of the elements that dataset_order_add() got. */
     /* The block that was decoded last. A keydir may reuse the address of its entry. */
     struct block block;
     const struct keydir_entry *block_entry;
@@ -86,6 +87,8 @@ struct dataset_collection {
 struct dataset_elements {
     struct dataset_collection collection;
     struct dataset_cursor cursor;
+    bool is_sorted; /* The elements are in dataset.sorted, */
+    uint32_t rank;  /* and this is the next one. */
 };
 
 /* Keeps @store, which may change afterwards only if it has no commit record now. */
@@ -141,7 +144,8 @@ uint64_t dataset_count(struct dataset_cursor cursor);
 /* The part of a subkey after the cursor's prefix. */
 struct slice dataset_suffix(const struct dataset_cursor *cursor, const struct dataset_item *item);
 
-/* The unexpired elements with Unix expiry times. For a list or stream with subkeys, use entries.h. */
+/* The unexpired elements with Unix expiry times, in the order that clients see, for one collection at a time. For
+ * a list or stream with subkeys, use entries.h. */
 struct dataset_elements dataset_elements(const struct dataset_collection *collection);
 bool dataset_next_element(struct dataset_elements *elements, struct element *element);
 /* Decodes one subkey. For the section NAME of a sorted set, the store must be settled. */

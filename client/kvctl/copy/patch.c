@@ -1,5 +1,6 @@
 #include "client/kvctl/copy/patch.h"
 
+#include "client/kvctl/backup/dataset_order.h"
 #include "node/types/hll.h"
 #include "storage/format/string_chunk.h"
 
@@ -23,10 +24,22 @@ static void patch_names(const struct patch *patch)
             target_add(patch->target,
                        TARGET_ARGS(slice_text(removals[type]), patch->key, element.name));
     }
+
+    struct dataset *dataset = patch->collection.dataset;
+    const bool is_ordered = dataset_order_exists(&patch->collection);
+    dataset_order_begin(dataset);
     for (struct journal_cursor cursor = start; journal_next_subkey(&cursor, &change);) {
-        if (change.exists && dataset_element(&patch->collection, &change.item, &element))
+        if (!change.exists || !dataset_element(&patch->collection, &change.item, &element))
+            continue;
+        if (is_ordered) {
+            dataset_order_add(dataset, &element);
+        } else {
             target_add_element(patch->target, patch->key, type, &element);
+        }
     }
+    dataset_order_sort(&patch->collection);
+    for (uint32_t rank = 0; dataset_order_at(dataset, rank, &element); rank++)
+        target_add_element(patch->target, patch->key, type, &element);
 }
 
 /* ---- lists ----------------------------------------------------------------------------------- */
