@@ -13,6 +13,7 @@
 #include "node/commands/subcommand.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
+#include "node/engine/session_head.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/pubsub/pubsub.h"
@@ -467,7 +468,8 @@ void access_follow_user(struct core *core, struct session *session, uint64_t rul
     if (!access_may_listen(session)) access_disconnect(core, session);
     if (session->login->rules_hash == rules_hash) return;
     tracking_follow_user(core, session);
-    /* KEYS has collected names under the old rules. */
+    /* KEYS or SCAN has collected names under the old rules. */
+    session_head_end_scan(session);
     if (!query_has_begun(session)) query_drop(session);
     /* The leader holds only a copy of a user from this node's options, and a command may block there for hours. */
     if (session_is_forwarding(session)) forward_update_login(core, session);

@@ -60,8 +60,8 @@ struct eval {
     bool overflows;               /* The parts change more than one command may: to be undone. */
     uint8_t failure;              /* The worst enum eval_failure of it and its parts. */
     bool has_failed_write;        /* One of the parts that failed so is a write. */
-    bool is_scripted;             /* A script has called it. */
-    bool keeps_lock; /* That script renews a lock, and is admitted on a full disk like a delete. */
+    bool is_scripted; /* A script has called it, or it is a scan that runs like theirs. */
+    bool keeps_lock;  /* That script renews a lock, and is admitted on a full disk like a delete. */
     bool is_outer, is_sliced;    /* See write_set.h; with the second, eval_find() may pause. */
     struct write_set *write_set; /* NULL: it uses the shared batches. */
 };

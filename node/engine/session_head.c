@@ -12,6 +12,13 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
+void session_head_end_scan(struct session *session)
+{
+    if (session->head.scan != NULL) buf_close(&session->head.scan->keys);
+    mem_free(session->head.scan);
+    session->head.scan = NULL;
+}
+
 static NOINLINE void release_head(struct session *session)
 {
     struct head *head = &session->head;
@@ -25,6 +32,7 @@ static NOINLINE void release_head(struct session *session)
         buf_close(&head->task.restart->contended);
     }
     mem_free(head->task.restart);
+    session_head_end_scan(session);
     fetch_end(head->fetch);
     prepare_end(head->prepare);
     if (head->lock != NULL) kvlock_leave(head->lock);
@@ -36,9 +44,10 @@ static void end_head(struct session *session)
 {
     struct head *head = &session->head;
     CHECK(head->query == NULL);
-    /* One branch instead of six, since this runs for every command. */
+    /* One branch instead of seven, since this runs for every command. */
     if (((uintptr_t)head->task.job | (uintptr_t)head->fetch | (uintptr_t)head->prepare |
-         (uintptr_t)head->lock | (uintptr_t)head->blocked | (uintptr_t)head->task.restart) != 0)
+         (uintptr_t)head->lock | (uintptr_t)head->blocked | (uintptr_t)head->task.restart |
+         (uintptr_t)head->scan) != 0)
         release_head(session);
     /* The compiler clears these two parts inline, but would call memset() for the whole. */
     STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");

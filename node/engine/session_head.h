@@ -9,5 +9,7 @@ void session_consume(struct session *session, uint64_t size);
 void session_discard_input(struct session *session); /* Also resets the parser. */
 /* Also unlinks the session from all lists. */
 void session_destroy(struct session *session);
+/* Discards what a SCAN has collected so far. */
+void session_head_end_scan(struct session *session);
 
 #endif

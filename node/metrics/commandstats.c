@@ -382,7 +382,8 @@ void commandstats_end(struct core *core, struct session *session,
         slowlog_record_stall(core, session, command, ns / 1000000);
     if (!call->is_done) {
         const bool is_sliced = session->head.fetch != NULL || session->head.prepare != NULL ||
-                               session->head.query != NULL || slowlog_cross_shard_ms(session) != 0;
+                               session->head.query != NULL || session->head.scan != NULL ||
+                               slowlog_cross_shard_ms(session) != 0;
         if (is_sliced || call->begun_ns != 0) session->work_ns += ns + 1; /* + 1 keeps it nonzero */
         return;
     }

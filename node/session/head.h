@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "storage/base/bytes.h"
+
 /* WAIT, and other commands that wait for other nodes or for the host. */
 struct head_acks {
     bool is_begun;
@@ -84,6 +86,20 @@ struct head_slots {
     uint64_t cursor, count, version;
 };
 
+/* A SCAN whose COUNT takes several iterations. */
+struct head_scan {
+    struct buf keys; /* The matches so far, as bulk strings. */
+    uint64_t count;  /* Their number. */
+    uint64_t cursor;
+    uint64_t visited;    /* Keys that count toward COUNT. */
+    uint64_t empty_size; /* Likewise for empty parts of the hash table. */
+    uint64_t batch;      /* The reply depends on this batch, which logs the expiry of keys. */
+    /* The scan starts again if one of these changes. */
+    uint64_t term, ownership_version;
+    uint8_t database;
+    bool is_local;
+};
+
 /* All zero before the command is examined and after it completes. */
 struct head {
     uint64_t applied_batch;  /* Batch that must be applied first (CMD_APPLIED); 0: none. */
@@ -100,6 +116,7 @@ struct head {
     struct kvlock_waiter *lock; /* Waiting in KV.LOCK (kvlock.h); NULL: not. */
     struct blocked *blocked;    /* Waiting for an element (blocking.h); NULL: not. */
     struct query *query;        /* Executing in slices (node/commands/ranges/query.h); NULL: not. */
+    struct head_scan *scan;     /* NULL: none. */
     struct head_acks acks;      /* Waiting for followers. */
     struct head_read read;      /* Waiting for the log entries that the read must see. */
     struct head_publish publish; /* Waiting for message delivery. */

@@ -25,7 +25,7 @@ enum command_flag {
     /* What the command reads, and when it is rejected. */
     /* Reads only applied keys, so it waits until all earlier writes are applied. */
     CMD_APPLIED = 1 << 6,
-    CMD_SCANS = 1 << 7, /* Scans all keys; allowed only in a transaction that writes nothing. */
+    CMD_SCANS = 1 << 7, /* Scans all keys. A transaction that writes needs TRAIT_SCRIPTABLE too. */
     CMD_FREES = 1 << 8, /* A write that is accepted even when the disk is full. */
     /* A write that adds no key, and is accepted even when the keydir is full. */
     CMD_EXPIRY = 1 << 9,

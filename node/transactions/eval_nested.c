@@ -157,6 +157,9 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
         eval_error(&part, unfit);
         return true;
     }
+    /* Beside a write, a scan must see the effects in flight, as it does in a script. */
+    part.is_scripted = (command->flags & CMD_SCANS) != 0 && traits_has(command, TRAIT_SCRIPTABLE) &&
+                       (eval->command->flags & CMD_WRITE) != 0;
     const uint64_t begin = out->size;
     if (eval->write_set != NULL) {
         run_in_job(eval, &part);

@@ -5,7 +5,7 @@ import json
 
 from known import Case, ask, expected_failure, harness, info
 
-from importing import run, woven
+from importing import run
 
 
 def script(client, *lines):
@@ -29,24 +29,6 @@ class StringEvents(Case):
             self.assertEqual(self.events("GET a; SETEX a 900 1"), "keymiss set expire")
 
 
-class ShortScans(Case):
-    def test_a_count_above_the_number_of_keys_ends_the_scan(self):
-        _, client = self.single()
-        client.call("MSET", *range(10_000))
-        with expected_failure(r"^\d{3,4} != 5000"):
-            self.assertEqual(len(client.call("SCAN", 0, "COUNT", 50_000)[1]), 5000)
-
-    def test_a_hash_that_redis_packs_is_ordered_and_scanned_at_once(self):
-        _, client = self.single()
-        fields = [b"%040d" % n for n in range(50)]
-        client.call("HSET", "hash", *woven(fields, fields))
-        self.assertCountEqual(client.call("HKEYS", "hash"), fields)
-        with expected_failure("Lists differ"):
-            self.assertEqual(client.call("HKEYS", "hash"), fields)
-        with expected_failure("!= b'0'"):
-            self.assertEqual(client.call("HSCAN", "hash", 0)[0], b"0")
-
-
 class AdminCommands(Case):
     def test_tools_get_what_redis_gives_them(self):
         _, client = self.single()
@@ -57,19 +39,6 @@ class AdminCommands(Case):
             self.assertEqual(ask(client, "CONFIG", "SET", "tcp-keepalive", 45), "OK")
         with expected_failure("ERR.*policy"):
             self.assertIsInstance(ask(client, "OBJECT", "IDLETIME", "key"), int)
-
-
-class NestedCommands(Case):
-    def test_a_transaction_lists_the_key_that_it_writes(self):
-        _, client = self.single()
-        client.pipeline([["MULTI"], ["INCR", "key"], ["KEYS", "*"]])
-        with expected_failure("ERR|EXECABORT"):
-            self.assertEqual(ask(client, "EXEC"), [1, [b"key"]])
-
-    def test_a_script_ignores_block(self):
-        _, client = self.single()
-        with expected_failure("BLOCK"):
-            self.assertIsNone(ask(client, "EVAL", "return redis.call('xread', 'block', 1, 'streams', 'jobs', 0)", 0))
 
 
 class RegularExpressions(Case):

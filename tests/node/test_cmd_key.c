@@ -80,7 +80,7 @@ TEST(cmd_key, a_scan_ends_though_most_of_the_table_is_empty)
     for_many(&fixture, "DEL", "", 40);
     SAYS("DBSIZE", ":0\r\n");
     do {
-        (void)snprintf(line, sizeof line, "SCAN %llu COUNT 10", (unsigned long long)cursor);
+        (void)snprintf(line, sizeof line, "SCAN %llu COUNT 1", (unsigned long long)cursor);
         const char *reply = fixture_say(&fixture, line);
         cursor = strtoull(strchr(reply, '\n') + 1 + strcspn(strchr(reply, '\n') + 1, "\n"), NULL,
                           10);
@@ -89,6 +89,7 @@ TEST(cmd_key, a_scan_ends_though_most_of_the_table_is_empty)
     } while (cursor != 0 && calls < 100);
     EXPECT_EQ(cursor, 0);
     EXPECT_TRUE(calls > 1);
+    SAYS("SCAN 0 COUNT 1000", "*2\r\n$1\r\n0\r\n*0\r\n");
     fixture_close(&fixture);
 }
 

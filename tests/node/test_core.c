@@ -270,7 +270,7 @@ TEST(core, scan_keys_and_ranges)
     fixture_close(&f);
 }
 
-/* Patterns that are slow to compare: SCAN answers fewer keys, KEYS in a transaction is refused. */
+/* Patterns that are slow to compare: the commands take many event loop iterations. */
 TEST(core, hostile_patterns_do_not_make_a_turn_long)
 {
     struct fixture f;
@@ -290,15 +290,15 @@ TEST(core, hostile_patterns_do_not_make_a_turn_long)
     line.size = 0;
     buf_printf(&line, "SCAN 0 COUNT 1000 MATCH %.*s\r\n", (int)hostile.size,
                (const char *)hostile.data);
-    const char *text = fixture_ask(&f, 0, line.data, line.size);
-    if (strncmp(text, "*2\r\n$", 5) != 0) EXPECT_TEXT(text, "*2");
-    EXPECT_TRUE(strncmp(text, "*2\r\n$1\r\n0\r\n", 11) != 0); /* There is more. */
+    uint64_t turns = f.core->stats.turns_total;
+    EXPECT_TEXT(fixture_ask(&f, 0, line.data, line.size), "*2\r\n$1\r\n0\r\n*0\r\n");
+    EXPECT_TRUE(f.core->stats.turns_total - turns > 15);
     line.size = 0;
     buf_printf(&line, "MULTI\r\nKEYS %.*s\r\nEXEC\r\n", (int)hostile.size,
                (const char *)hostile.data);
-    EXPECT_TEXT(fixture_ask(&f, 0, line.data, line.size),
-                "+OK\r\n+QUEUED\r\n*1\r\n-TOOBIG matching all keys against this pattern takes too "
-                "long: run it outside the transaction\r\n");
+    turns = f.core->stats.turns_total;
+    EXPECT_TEXT(fixture_ask(&f, 0, line.data, line.size), "+OK\r\n+QUEUED\r\n*1\r\n*0\r\n");
+    EXPECT_TRUE(f.core->stats.turns_total - turns > 15);
     line.size = 0;
     buf_printf(&line, "KEYS %.*s\r\n", (int)hostile.size, (const char *)hostile.data);
     EXPECT_TEXT(fixture_ask(&f, 0, line.data, line.size), "*0\r\n");

@@ -130,7 +130,7 @@ TEST(nested, errors_of_parts_are_replies)
     EXPECT_TRUE(part(&w, "GET"));
     EXPECT_TRUE(part(&w, "PING"));
     EXPECT_TRUE(part(&w, "KV.CHECK"));
-    EXPECT_TRUE(part(&w, "DBSIZE"));
+    EXPECT_TRUE(part(&w, "KV.RANGE a z"));
     EXPECT_TEXT(text(&w),
                 "+OK\r\n"
                 "-ERR value is not an integer or out of range\r\n"
@@ -138,7 +138,7 @@ TEST(nested, errors_of_parts_are_replies)
                 "-ERR wrong number of arguments for 'get' command\r\n"
                 "-ERR 'ping' is not allowed inside a transaction\r\n"
                 "-ERR 'kv.check' is not allowed inside a transaction\r\n"
-                "-ERR 'dbsize' scans all keys: it is not allowed in a transaction that may "
+                "-ERR 'kv.range' scans all keys: it is not allowed in a transaction that may "
                 "write\r\n");
     eval_rollback(&w.eval, &w.mark);
     world_close(&w);

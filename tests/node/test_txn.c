@@ -401,13 +401,11 @@ TEST(txn, walks_show_the_same_moment_as_everything_else)
         fixture_ask_lines(&f, "MSET a 1 b 2\r\nMULTI\r\nDBSIZE\r\nGET b\r\nKEYS *\r\nEXEC\r\n"),
         "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n:2\r\n$1\r\n2\r\n"
         "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
-    EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nDBSIZE\r\nSET c 3\r\nEXEC\r\n"),
-                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write: send "
-                "DBSIZE, KEYS or SCAN outside MULTI, or use a script\r\n"
-                "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nSET c 3\r\nSCAN 0\r\nEXEC\r\n"),
-                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write: send "
-                "DBSIZE, KEYS or SCAN outside MULTI, or use a script\r\n"
+    EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nDBSIZE\r\nSET c 3\r\nDBSIZE\r\nEXEC\r\n"),
+                "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n:2\r\n+OK\r\n:3\r\n");
+    EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nSET c 3\r\nKV.RANGE a z\r\nEXEC\r\n"),
+                "+OK\r\n+QUEUED\r\n-ERR a transaction that searches or reads a key range cannot "
+                "write: send that command outside MULTI\r\n"
                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     fixture_close(&f);
 }

@@ -36,7 +36,7 @@ GATE = [
     *cluster("upgrade_0_5 cross_shard migration router handoff shard_threads shard_global split_ranges search json"),
     *cluster("scripts users lease first_use undo_conflicts bitmaps string_history stored_results search_aggregate"),
     *cluster("encryption redis_server one_server authorization tls tls_peers released_procedures snapshot_reads"),
-    *cluster("retention rollback validated_reads wait_events"),
+    *cluster("retention rollback validated_reads wait_events compact_encodings"),
 ]
 
 # The limits hold for two hardware threads of a 2 GHz Xeon, which needs twice the CPU time that times.txt records.

@@ -1,11 +1,12 @@
 /* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
- * that a script calls (node/engine/keys_in_flight.h). */
+ * in a script or beside a write (node/engine/keys_in_flight.h). */
 #include "node/commands/flushes.h"
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
 #include "node/engine/jobs/task.h"
 #include "node/engine/keys_in_flight.h"
+#include "node/engine/session_head.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership.h"
 #include "node/engine/slots/ownership_filter.h"
@@ -15,14 +16,18 @@
 #include "node/session/user.h"
 #include "node/types/type.h"
 #include "storage/base/limits.h"
+#include "storage/base/mem.h"
 #include "storage/format/reserved.h"
 
-#define SCAN_VISITS_MAX 1000u      /* keys that one SCAN looks at, whatever its COUNT */
-#define SCAN_SIZE_MAX (256u * KIB) /* bytes of keys after which it ends */
+/* Limits of one slice of a SCAN: keys, their bytes, and steps of comparing them with the pattern. */
+#define SCAN_VISITS_MAX 1000u
+#define SCAN_SIZE_MAX (256u * KIB)
+#define SCAN_STEPS_MAX (512u * KIB)
 #define SCAN_STEP 16u
-#define SCAN_STEPS_MAX (512u * KIB) /* of comparing keys with its pattern, likewise */
+#define SCAN_EMPTY_PER_KEY                                                                         \
+    10u /* As in Redis, COUNT also limits the search for keys in a sparse table. */
 #define KEYS_STEP 100000u
-#define KEYS_STEPS_MAX (4u * MIB) /* in a transaction, which has one turn for all of it */
+#define KEYS_STEPS_MAX (4u * MIB) /* in a transaction that has one turn for all of it */
 #define CURSOR_BITS 48u
 #define OWNED_STEP 4096u /* keys per iteration, while foreign ones are among them */
 #define RANDOM_TRIES 100u
@@ -264,7 +269,7 @@ static void visit(void *context, const struct keydir_entry *entry)
     enum key_type type = info.type;
     found->visited++;
     found->size += info.key.size;
-    found->reserved_count += found->eval->whole == NULL && reserved_key(info.key);
+    found->reserved_count += reserved_key(info.key);
     if (found->no_pattern || reserved_key(info.key)) return;
     if (ownership_is_foreign(found->eval->shard, found->eval->database, info.key)) return;
     if (found->eval->is_scripted) {
@@ -317,56 +322,150 @@ static bool scan_options(struct eval *eval, struct found *found, int64_t *count)
     return true;
 }
 
-static void scan(struct eval *eval, struct buf *keys)
+/* The replies of all shards together stay well below output-limit. */
+static uint64_t scan_reply_size_max(const struct eval *eval)
 {
-    struct found found = {.eval = eval, .keys = keys, .steps_max = UINT64_MAX};
+    const struct shard *shard = eval->shard;
+    const uint64_t forwarded = shard_forward_reply_size_max(shard, eval->session);
+    uint64_t size = (shard_reply_limit(shard) < forwarded ? shard_reply_limit(shard) : forwarded) /
+                    4;
+    if (shard->ownership != NULL)
+        size = size / SLOT_COUNT * ownership_slot_count(shard, eval->database);
+    return size > SCAN_SIZE_MAX ? size : SCAN_SIZE_MAX;
+}
+
+/* Advances @scan by one slice toward @wanted keys, and counts its work in @found. True if the call is complete. */
+static bool scan_slice(struct found *found, struct head_scan *scan, uint64_t wanted)
+{
+    const uint64_t size_max = scan_reply_size_max(found->eval);
+    bool is_complete = false;
+    found->visited = found->size = found->steps = found->reserved_count = 0;
+    found->count = scan->count;
+    for (uint64_t i = 0; !is_complete && i * SCAN_STEP < SCAN_VISITS_MAX &&
+                         found->size < SCAN_SIZE_MAX && found->steps < SCAN_STEPS_MAX;
+         i++) {
+        const uint64_t step = wanted - scan->visited < SCAN_STEP ? wanted - scan->visited
+                                                                 : SCAN_STEP;
+        const struct found before = *found;
+        scan->cursor = keydir_scan(eval_keys(found->eval), scan->cursor, step, visit, found);
+        scan->visited += found->visited - before.visited -
+                         (found->reserved_count - before.reserved_count);
+        scan->empty_size += found->visited == before.visited ? SCAN_STEP : 0;
+        is_complete = scan->cursor == 0 || scan->visited >= wanted ||
+                      scan->empty_size / SCAN_EMPTY_PER_KEY >= wanted ||
+                      found->keys->size >= size_max;
+    }
+    scan->count = found->count;
+    count_work(found);
+    return is_complete || (found->keys->size >= SCAN_SIZE_MAX &&
+                           !memory_is_available(found->eval->shard, found->keys->size));
+}
+
+static bool scan_arguments(struct found *found, struct head_scan *scan, uint64_t *wanted)
+{
+    struct eval *eval = found->eval;
     int64_t cursor = 0;
     int64_t count = 10;
-    if (!slice_int64(eval->args[1], &cursor) || cursor < 0) {
-        eval_error(eval, "ERR invalid cursor");
-        return;
-    }
-    if (!scan_options(eval, &found, &count)) return;
-    const uint64_t wanted = (uint64_t)count < SCAN_VISITS_MAX ? (uint64_t)count : SCAN_VISITS_MAX;
-    uint64_t next = (uint64_t)cursor;
-    uint64_t before = 0;
-    if (eval->is_scripted) {
-        keys_in_flight_begin(eval);
-        /* Those that are applied by a later call are not lost; they may come twice, as in Redis. */
-        if (cursor == 0) keys_in_flight_new_keys(eval, take, &found);
-    }
-    if (!eval_may_walk(eval, wanted)) return;
-    do {
-        const uint64_t left = wanted + found.reserved_count - found.visited;
-        const uint64_t step = left < SCAN_STEP ? left : SCAN_STEP;
-        before = found.visited;
-        next = keydir_scan(eval_keys(eval), next, step, visit, &found);
-        /* A part of the table that is empty ends it too: many keys were removed. */
-    } while (next != 0 && found.visited > before && found.visited < wanted + found.reserved_count &&
-             found.visited < SCAN_VISITS_MAX && found.size < SCAN_SIZE_MAX &&
-             found.steps < SCAN_STEPS_MAX);
-    count_work(&found);
-    if (eval->task != NULL) task_work(eval, wanted + found.steps / WORK_STEPS_PER_UNIT);
-    resp_put_array(eval->out, 2);
-    resp_put_decimal(eval->out, next);
-    resp_put_array(eval->out, found.count);
-    buf_append(eval->out, keys->data, keys->size);
+    if (!slice_int64(eval->args[1], &cursor) || cursor < 0)
+        return eval_error(eval, "ERR invalid cursor");
+    if (!scan_options(eval, found, &count)) return false;
+    scan->cursor = (uint64_t)cursor;
+    *wanted = (uint64_t)count;
+    return true;
 }
 
-static void scan_as_task(struct eval *eval)
+static void put_scan_header(struct eval *eval, const struct head_scan *scan)
 {
-    scan(eval, task_buf(eval));
+    resp_put_array(eval->out, 2);
+    resp_put_decimal(eval->out, scan->cursor);
+    resp_put_array(eval->out, scan->count);
 }
 
+static void scan_of_script(struct eval *eval)
+{
+    struct found found = {.eval = eval, .keys = task_buf(eval), .steps_max = UINT64_MAX};
+    struct head_scan scan = {0};
+    uint64_t wanted = 0;
+    if (!scan_arguments(&found, &scan, &wanted)) return;
+    keys_in_flight_begin(eval);
+    /* Those that are applied by a later call are not lost; they may come twice, as in Redis. */
+    if (scan.cursor == 0) keys_in_flight_new_keys(eval, take, &found);
+    scan.count = found.count;
+
+    for (bool is_complete = false; !is_complete;) {
+        is_complete = scan_slice(&found, &scan, wanted);
+        task_work(eval, 1 + found.visited + found.steps / WORK_STEPS_PER_UNIT);
+    }
+    put_scan_header(eval, &scan);
+    task_append(eval, eval->out, buf_slice(found.keys));
+}
+
+/* Replaces the new @scan with that of the last iteration, if its keys are still those of this database and shard. */
+static void resume_scan(struct eval *eval, struct head_scan *scan)
+{
+    struct shard *shard = eval->shard;
+    struct head_scan *saved = eval->session->head.scan;
+    scan->term = replica_term(shard->replica);
+    scan->ownership_version = shard->ownership != NULL ? ownership_version(shard, eval->selected)
+                                                       : 0;
+    scan->database = eval->database;
+    scan->is_local = eval->is_local;
+    if (saved == NULL || saved->term != scan->term || saved->database != scan->database ||
+        saved->ownership_version != scan->ownership_version || saved->is_local != scan->is_local)
+        return;
+    *scan = *saved;
+    saved->keys = (struct buf){0};
+    if (scan->batch > eval->batch) eval->batch = scan->batch;
+}
+
+/* Takes the keys of @scan. */
+static void suspend_scan(struct eval *eval, const struct head_scan *scan)
+{
+    struct head *head = &eval->session->head;
+    session_head_end_scan(eval->session);
+    head->scan = mem_alloc(sizeof *head->scan);
+    *head->scan = *scan;
+    head->scan->batch = eval->batch;
+    if (eval->waits) return;
+    eval_defer(eval, WAIT_RUNNING);
+    eval->core->more = true;
+}
+
+/* Other commands run between the slices of one call, as they do between two calls. */
 void cmd_scan(struct eval *eval)
 {
-    struct buf keys = {0};
-    if (eval->write_set != NULL) { /* Its walk over the write set pauses. */
-        task_run(eval, scan_as_task);
+    struct head_scan scan = {0};
+    struct found found = {.eval = eval, .keys = &scan.keys, .steps_max = UINT64_MAX};
+    uint64_t wanted = 0;
+    if (eval->is_scripted) {
+        task_run(eval, scan_of_script);
         return;
     }
-    scan(eval, &keys);
-    buf_close(&keys);
+    if (!scan_arguments(&found, &scan, &wanted)) return;
+    if (eval->whole == NULL) resume_scan(eval, &scan);
+
+    const struct head_scan before = scan;
+    bool is_complete = scan_slice(&found, &scan, wanted);
+    while (eval->whole != NULL && eval_may_walk(eval, found.visited) && !is_complete &&
+           !eval->waits)
+        is_complete = scan_slice(&found, &scan, wanted);
+    if (eval->waits) { /* It has met an expired key that is locked, and repeats the slice. */
+        const struct buf keys = scan.keys;
+        scan = before;
+        scan.keys = keys;
+        scan.keys.size = before.keys.size;
+    }
+
+    if (eval->whole == NULL && (eval->waits ? eval->session->head.scan != NULL : !is_complete)) {
+        suspend_scan(eval, &scan);
+        return;
+    }
+    if (is_complete && !eval->waits && !eval->overflows) {
+        put_scan_header(eval, &scan);
+        buf_append(eval->out, scan.keys.data, scan.keys.size);
+    }
+    buf_close(&scan.keys);
+    session_head_end_scan(eval->session);
 }
 
 /* The next few, after which the task may pause. */
@@ -442,9 +541,10 @@ void cmd_keys(struct eval *eval)
         cursor = keydir_scan(eval_keys(eval), cursor, KEYS_STEP, visit, &found);
     } while (cursor != 0 && keys.size <= limit && found.steps <= found.steps_max);
     count_work(&found);
-    if (found.steps > found.steps_max) {
-        eval_error(eval, "TOOBIG matching all keys against this pattern takes too long: run it "
-                         "outside the transaction");
+    if (found.steps > found.steps_max && eval->whole != NULL) {
+        eval->overflows = true; /* The transaction becomes a job. */
+    } else if (found.steps > found.steps_max) {
+        eval_error(eval, "TOOBIG matching all keys against this pattern takes too long: use SCAN");
     } else if (keys.size > limit) {
         eval_error(eval, KEYS_TOO_LONG_TEXT);
     } else {

@@ -41,11 +41,6 @@ struct read {
 static void read_timeout(struct read *read, uint32_t at)
 {
     struct eval *eval = read->eval;
-    if (eval->is_scripted) {
-        eval_errorf(eval, "ERR %.*s command is not allowed with BLOCK option from scripts",
-                    STREAM_NAME(eval->args[0]));
-        task_abort(eval);
-    }
     const int64_t ms = cmd_stream_int(eval, at, "ERR timeout is not an integer or out of range");
     if (ms < 0) task_fail(eval, "ERR timeout is negative");
     if ((uint64_t)ms > INT64_MAX - eval->now.wall_ms)

@@ -213,11 +213,15 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     struct txn *txn = session->txn;
     const bool writes = cmd_kv_txn_may_write(command, args, count);
     const bool walks = (command->flags & CMD_SCANS) != 0;
+    const bool reads_applied = walks && !traits_has(command, TRAIT_SCRIPTABLE);
+    if ((reads_applied && txn->writes) || (writes && txn->reads_applied))
+        return "ERR a transaction that searches or reads a key range cannot write: send that "
+               "command outside MULTI";
     if ((walks && txn->writes) || (writes && txn->walks)) {
-        if (traits_is_search(command))
-            return "ERR a transaction that searches cannot write: send the search outside MULTI";
-        return "ERR a transaction that scans all keys cannot write: send DBSIZE, KEYS or SCAN "
-               "outside MULTI, or use a script";
+        const struct peer *leader = shard_ready(core->shard) ? NULL : leader_peer(core);
+        if (leader != NULL && leader->level < WIRE_LEVEL_FINALIZE)
+            return "ERR a transaction that scans all keys cannot write until the leader is "
+                   "upgraded: send DBSIZE, KEYS or SCAN outside MULTI, or use a script";
     }
     const uint64_t size = size_of_args(args, count);
     if (!txn->is_large && (txn->count >= TXN_COMMANDS_MAX || size_of(txn) + size > TXN_SIZE_MAX ||
@@ -245,6 +249,7 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     txn->arg_count += count + 1;
     txn->writes = txn->writes || writes;
     txn->walks = txn->walks || walks;
+    txn->reads_applied = txn->reads_applied || reads_applied;
     if (txn->slot_key.size == 0) {
         const struct slice key = getkeys_first(command, args, count);
         buf_append(&txn->slot_key, key.data, key.size);

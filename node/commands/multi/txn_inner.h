@@ -57,7 +57,8 @@ struct txn {
     bool has_ordered_local; /* See txn_has_ordered_local(). */
     bool writes;
     bool walks;
-    bool is_large; /* It does not fit in one request. */
+    bool reads_applied; /* One of its scans cannot see the transaction's own writes. */
+    bool is_large;      /* It does not fit in one request. */
     uint32_t count;
     uint32_t capacity;
     uint64_t arg_count;

@@ -480,8 +480,8 @@ static void choose_applied_batch(const struct shard *shard, struct head *head)
 {
     const struct batches *batches = &shard->batches;
     if (job_reads_snapshot(head->task.job)) return;
-    /* A command that comes back with its values has waited for this already. */
-    if (head->applied_batch == 0 && head->fetch == NULL) {
+    /* A command that comes back with its values, or for its next slice, has waited for this already. */
+    if (head->applied_batch == 0 && head->fetch == NULL && head->scan == NULL) {
         head->applied_batch = batches->open->number - (batches_open_empty(batches) ? 1 : 0);
         head->applied_ms = shard->now.log_ms;
     }

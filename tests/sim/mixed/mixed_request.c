@@ -65,7 +65,9 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
     if (wrapper == MIXED_SCRIPT)
         return strncmp(command->name, "kv.", strlen("kv.")) != 0 && !traits_is_search(command);
     if (check == CHECK_GET_ANY) return request->only_reads; /* It needs a committed revision. */
-    return (command->flags & CMD_SCANS) == 0 || (request->only_reads && wrapper == MIXED_MULTI);
+    return (command->flags & CMD_SCANS) == 0 ||
+           (wrapper == MIXED_MULTI &&
+            (request->only_reads || traits_has(command, TRAIT_SCRIPTABLE)));
 }
 
 static struct mixed_op *create(struct mixed_client *client, enum mixed_wrapper wrapper)
