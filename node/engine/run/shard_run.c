@@ -546,7 +546,10 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (shard->outbox.sealed < shard->outbox.bytes.size) {
         outbox_seal(&shard->outbox, wait.batch, wait.read);
         wait.publishes = shard->is_sharded; /* See node/pubsub/pubsub_shards.h. */
-        if (wait.publishes) wait.change = shard->outbox.sealed_count;
+        if (wait.publishes) {
+            wait.change = shard->outbox.sealed_count;
+            shard->outbox.held_count = wait.change - shard->outbox.taken_count;
+        }
     }
     if (is_own && eval.wrote) {
         shard->own_number = eval.batch;
