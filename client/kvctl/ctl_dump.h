@@ -56,6 +56,7 @@ struct ctl_dump_change {
     uint8_t kind; /* enum effect_kind */
     uint8_t flags;
     uint16_t space;
+    uint8_t event; /* Hints have none. */
     uint64_t revision;
     uint64_t expiry_ms; /* as in storage/format/moment.h */
     uint64_t value_size;

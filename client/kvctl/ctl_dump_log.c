@@ -9,6 +9,7 @@
 #include "storage/base/hash.h"
 #include "storage/format/compress.h"
 #include "storage/format/effect.h"
+#include "storage/format/metadata.h"
 #include "storage/format/moment.h"
 #include "storage/format/reserved.h"
 #include "storage/prewrite.h"
@@ -97,6 +98,10 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
     if (change->kind == EFFECT_PUT && change->space == 0) {
         offsets_note(&dump->offsets, change->key, change->value, change->revision);
     }
+    if (metadata_event_name(change->event) != NULL) {
+        ctl_dump_text(dump, "notifies", metadata_event_name(change->event));
+        ctl_dump_events(dump, EVENT_NONE, metadata_event_next(change->event));
+    }
     if (change->kind == EFFECT_DELETE) {
         ctl_dump_events(dump, (uint8_t)change->expiry_ms, (uint8_t)(change->expiry_ms >> 8));
     } else if (change->expiry_ms != 0) {
@@ -148,6 +153,7 @@ static void put_effect(struct ctl_dump *dump, uint64_t offset, uint64_t revision
                                                     .kind = effect->kind,
                                                     .flags = effect->flags,
                                                     .space = effect->space,
+                                                    .event = effect->event,
                                                     .revision = revision,
                                                     .expiry_ms = effect->expiry_ms,
                                                     .value_size = effect->value.size,

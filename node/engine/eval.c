@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "node/config/config_events.h"
 #include "node/engine/blocking.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval_inner.h"
@@ -10,6 +11,7 @@
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_manager.h"
+#include "node/engine/notices.h"
 #include "node/engine/pins.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
@@ -62,6 +64,13 @@ uint8_t eval_joined(const struct eval *eval)
     return 0;
 }
 
+NOINLINE void eval_note_miss(struct eval *eval, struct slice key)
+{
+    eval->misses++;
+    if ((eval->shard->config->notify_events & CONFIG_EVENT_MISS) != 0)
+        notices_add(eval, key, EVENT_KEYMISS);
+}
+
 static NOINLINE void look_for_script(struct eval *eval, struct slice key)
 {
     if (eval->write_set != NULL) {
@@ -100,7 +109,7 @@ static bool lock_key(struct eval *eval, uint16_t space, struct slice key, bool i
 {
     if (eval->shard->ownership != NULL && !ownership_admits_key(eval, key)) return false;
     if (!eval_key_can_exist(key)) {
-        if (is_counted) eval_note_read(eval, false);
+        if (is_counted) eval_note_miss(eval, key);
         return false;
     }
     if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
@@ -126,7 +135,7 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
         item = (struct item){.is_left_over = item.type != KEY_STRING};
     }
     if (eval->job != NULL) job_observe(eval->job, &item);
-    if (is_counted) eval_note_read(eval, item.exists);
+    if (is_counted) eval_note_read(eval, key, item.exists);
 
     if (eval->shard->jobs.running != NULL && stops_if_aborted(eval)) return (struct item){0};
     if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
@@ -246,6 +255,14 @@ static COLD uint64_t previous_in_flight(const struct eval *eval, uint16_t space,
     return view_find(eval->shard, space, key, false).previous;
 }
 
+/* The cached levels spare a cluster that is not finalized the lookups of cluster_version_use(). */
+static bool may_log_events(struct shard *shard)
+{
+    return shard->version.logged >= WIRE_LEVEL_FINALIZE ||
+           (shard->version.assumed >= WIRE_LEVEL_FINALIZE &&
+            cluster_version_use(shard, WIRE_LEVEL_FINALIZE));
+}
+
 /* @built: NULL, or the value laid out (prepare.h). */
 static void add(struct eval *eval, struct effect effect, bool replaces, struct buf *built)
 {
@@ -258,6 +275,8 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     if (eval->is_applied && reserved_in(effect.space, effect.key))
         effect.previous_revision = previous_in_flight(eval, effect.space, effect.key);
     if (effect.kind == EFFECT_PUT) check_written_key(eval, effect.key);
+    if (effect.event != EVENT_NONE && !may_log_events(eval->shard)) effect.event = EVENT_NONE;
+    if (eval->notice_size != 0) notices_precede(eval, &effect);
     if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */
     if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
@@ -311,8 +330,8 @@ void eval_pack(struct eval *eval, struct effect *effect)
     if (is_packed) effect->flags |= EFFECT_FLAG_LZ4;
 }
 
-FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
-                      const struct item *before)
+static inline void put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                       const struct item *before, enum metadata_event event)
 {
     struct shard *shard = eval->shard;
     bool is_packed = false;
@@ -320,6 +339,7 @@ FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, u
     const struct slice stored = stored_form(eval, value, &is_packed, &built);
     const struct effect effect = {.kind = EFFECT_PUT,
                                   .flags = is_packed ? EFFECT_FLAG_LZ4 : 0,
+                                  .event = (uint8_t)event,
                                   .expiry_ms = expiry_ms,
                                   .previous_revision = before->previous,
                                   .space = eval_space(eval, key),
@@ -335,6 +355,18 @@ FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, u
                         value.size <= LOCK_OWNER_SIZE_MAX);
 }
 
+FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                      const struct item *before)
+{
+    put(eval, key, value, expiry_ms, before, EVENT_NONE);
+}
+
+FLATTEN void eval_put_as(struct eval *eval, struct slice key, struct slice value,
+                         uint64_t expiry_ms, const struct item *before, enum metadata_event event)
+{
+    put(eval, key, value, expiry_ms, before, event);
+}
+
 bool eval_fits_disk(struct eval *eval, uint64_t size)
 {
     const struct shard *shard = eval->shard;
@@ -345,7 +377,7 @@ bool eval_fits_disk(struct eval *eval, uint64_t size)
 
 /* Copied to where it will be logged, and not packed: one copy is work enough for a turn. */
 static bool put_large(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
-                      const struct item *before)
+                      const struct item *before, enum metadata_event event)
 {
     struct shard *shard = eval->shard;
     struct buf built = {0};
@@ -361,6 +393,7 @@ static bool put_large(struct eval *eval, struct slice key, struct slice value, u
     buf_append(&built, key.data, key.size);
     buf_append(&built, value.data, value.size);
     const struct effect effect = {.kind = EFFECT_PUT,
+                                  .event = (uint8_t)event,
                                   .expiry_ms = expiry_ms,
                                   .previous_revision = before->previous,
                                   .space = eval_space(eval, key),
@@ -375,7 +408,7 @@ static bool put_large(struct eval *eval, struct slice key, struct slice value, u
 }
 
 bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
-                   const struct item *before)
+                   const struct item *before, enum metadata_event event)
 {
     struct buf copy = {0};
     check_written_key(eval, key); /* Before a buffer is allocated. */
@@ -384,17 +417,24 @@ bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint
         return true;
     }
     if (value.size > PREPARE_BUILD_SIZE && eval->root == NULL)
-        return put_large(eval, key, value, expiry_ms, before);
+        return put_large(eval, key, value, expiry_ms, before, event);
     buf_append(&copy, value.data, value.size);
-    eval_put(eval, key, buf_slice(&copy), expiry_ms, before);
+    eval_put_as(eval, key, buf_slice(&copy), expiry_ms, before, event);
     buf_close(&copy);
     return true;
 }
 
-NOINLINE void eval_delete(struct eval *eval, struct slice key, const struct item *before)
+void eval_delete(struct eval *eval, struct slice key, const struct item *before)
+{
+    eval_delete_as(eval, key, before, EVENT_NONE);
+}
+
+NOINLINE void eval_delete_as(struct eval *eval, struct slice key, const struct item *before,
+                             enum metadata_event event)
 {
     add(eval,
         (struct effect){.kind = EFFECT_DELETE,
+                        .event = (uint8_t)event,
                         .previous_revision = before->previous,
                         .space = eval_space(eval, key),
                         .key = key},

@@ -15,6 +15,7 @@
 #include "node/resp/resp.h"
 #include "node/session/session.h"
 #include "node/session/traits.h"
+#include "storage/format/metadata.h"
 #include "storage/index/keydir.h"
 
 struct core;
@@ -41,6 +42,7 @@ struct eval {
     struct moment now;     /* Commands read it with eval_now(), unless only its offset matters. */
     struct moment gone;    /* Keys that expired until then are gone: now, or by the log. */
     uint32_t hits, misses; /* Of keys that it read. */
+    uint32_t notice_size;  /* Bytes of its notices that are not yet in a batch (notices.h). */
     /* What it touched. */
     uint64_t batch;  /* Newest batch that it saw or wrote; 0: none. */
     bool is_local;   /* Reads this node's applied keys, whoever leads, and notes nothing. */
@@ -110,11 +112,21 @@ struct item eval_find(struct eval *eval, struct slice key);
 struct item eval_peek(struct eval *eval, struct slice key);
 /* Deletes some fields of the hash @key that have expired. False: this command cannot. */
 bool eval_expire_fields(struct eval *eval, struct slice key);
-/* INFO counts hits and misses of reads; a command that writes says so itself when what it answers is the value. */
-static inline void eval_note_read(struct eval *eval, bool exists)
+/* Counts a miss of @key, and sends the keyspace notification `keymiss`. */
+void eval_note_miss(struct eval *eval, struct slice key);
+/* Counts a hit or a miss. Looking a key up does that in a read-only command. */
+static inline void eval_note_read(struct eval *eval, struct slice key, bool exists)
 {
-    eval->hits += exists;
-    eval->misses += !exists;
+    if (exists) {
+        eval->hits++;
+    } else {
+        eval_note_miss(eval, key);
+    }
+}
+/* The same if the command is a write. It calls this for the keys that Redis looks up for reading. */
+static inline void eval_note_source(struct eval *eval, struct slice key, bool exists)
+{
+    if ((eval->command->flags & CMD_WRITE) != 0) eval_note_read(eval, key, exists);
 }
 /* A walk over the applied keys met one that the clock says is gone: notes it, so that it stays gone. */
 void eval_note_expired(struct eval *eval, const struct keydir_info *info);
@@ -159,16 +171,23 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
 /* Call before the first of many keys is looked up. False: return at once; a job calls the function again. */
 bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes);
 bool eval_can_read(struct eval *eval); /* The same for one that only reads its keys. */
+/* Its keyspace notification is `set`. The second sends @event instead. */
 void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
               const struct item *before);
+void eval_put_as(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                 const struct item *before, enum metadata_event event);
 /* For a @value that is large, or borrowed from eval_value(). False: not in this turn (eval.waits), or there is no space
  * (an error was replied). */
 bool eval_put_copy(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
-                   const struct item *before);
+                   const struct item *before, enum metadata_event event);
+/* Its keyspace notification is `del`. The second sends @event instead. */
 void eval_delete(struct eval *eval, struct slice key, const struct item *before);
+void eval_delete_as(struct eval *eval, struct slice key, const struct item *before,
+                    enum metadata_event event);
 void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms,
                  const struct item *before);
-/* Any other effect. @replaces: its key may hold a collection, whose elements are left to the sweeper. */
+/* Any other effect. @replaces: its key may hold a collection, whose elements are left to the sweeper. All of these drop
+ * the event if the cluster version does not permit one. */
 void eval_add(struct eval *eval, struct effect effect, bool replaces);
 /* Packs the value of @effect if that is worth it; borrowed until the next one. */
 void eval_pack(struct eval *eval, struct effect *effect);

@@ -25,6 +25,7 @@
 #include "node/engine/locks/intents.h"
 #include "node/engine/memory/growth.h"
 #include "node/engine/memory/memory.h"
+#include "node/engine/notices.h"
 #include "node/engine/order.h"
 #include "node/engine/touches.h"
 #include "node/runtime/context.h"
@@ -75,6 +76,7 @@ struct shard {
     struct cache_warming *cache_warming; /* node/replication/cache_warming.h; may be NULL. */
     struct cached_count *hll_counts;     /* node/engine/eval_cache.c; NULL: never needed. */
     struct outbox outbox;
+    struct notices notices;
     uint64_t heavy_ms; /* The turn of this time had a long script that was not sliced; 0: not. */
     uint64_t rest_ms;  /* No other one runs before; 0: it may. */
     struct script_machine *machine; /* For scripts that end at once; NULL: none came yet. */

@@ -7,7 +7,6 @@
 #include "node/pubsub/pubsub_shards.h"
 #include "node/replication/bus/topology.h"
 #include "node/runtime/context.h"
-#include "node/types/type.h"
 #include "storage/format/effect.h"
 #include "storage/format/metadata.h"
 #include "storage/store_reopen.h"
@@ -42,21 +41,39 @@ void pubsub_notify_event(struct core *core, const struct pubsub_event *event)
     if ((events & CONFIG_EVENT_KEYEVENT) != 0) publish(core, PUBSUB_KEYEVENT, event);
 }
 
-static void tell(struct core *core, uint32_t class, const char *name, const struct effect *effect)
+/* Sends the event @code and those that follow it. */
+static void send_event(struct core *core, uint8_t code, uint32_t stored, struct slice key)
 {
-    if ((pubsub_notify_classes(core) & class) == 0) return;
-    const struct pubsub_event event = {
-        .class = class,
-        .database = (uint8_t)name_of(core->pubsub, space_database(effect->space)),
-        .is_own = core->pubsub->is_own_entry,
-        .name = slice_text(name),
-        .key = effect->key};
-    if (core->shard->id == 0) {
-        pubsub_notify_event(core, &event);
-    } else {
-        pubsub_shards_add_event(core, &event);
+    for (; code != EVENT_NONE; code = metadata_event_next(code)) {
+        const uint32_t class = notices_class(code);
+        if ((pubsub_notify_classes(core) & class) == 0) continue;
+        const struct pubsub_event event = {.class = class,
+                                           .database = (uint8_t)name_of(core->pubsub, stored),
+                                           .is_own = core->pubsub->is_own_entry,
+                                           .name = slice_text(metadata_event_name(code)),
+                                           .key = key};
+        if (core->shard->id == 0) {
+            pubsub_notify_event(core, &event);
+        } else {
+            pubsub_shards_add_event(core, &event);
+        }
     }
 }
+
+static void send_notices(struct core *core, struct slice notices)
+{
+    struct notice notice;
+    for (struct reader reader = reader_of(notices); notices_read(&reader, &notice);)
+        send_event(core, notice.event, notice.database, notice.key);
+}
+
+/* ---- the events of an effect ------------------------------------------------------------------ */
+
+/* In the order in which they are sent. Any of them may be EVENT_NONE. */
+struct key_events {
+    bool is_new;
+    uint8_t codes[3];
+};
 
 /* The key as a whole came or went: RENAME, MOVE, COPY, RESTORE. */
 static bool is_of_key(uint8_t event)
@@ -64,47 +81,97 @@ static bool is_of_key(uint8_t event)
     return event >= EVENT_RENAME_FROM && event <= EVENT_RESTORE;
 }
 
-static void notify_event(struct core *core, uint8_t event, const struct effect *effect)
+static struct key_events events_of_put(const struct effect *effect)
 {
-    const char *name = metadata_event_name(event);
-    if (name == NULL) return;
-    tell(core,
-         is_of_key(event) ? CONFIG_EVENT_GENERIC : type_table[effect_type(effect)].event_class,
-         name, effect);
-}
-
-static void notify_put(struct core *core, const struct effect *effect)
-{
-    struct metadata metadata = {0};
+    struct key_events events = {.codes = {effect->event}};
     const enum key_type type = effect_type(effect);
-    if (key_type_is_collection(type) && !metadata_decode(effect->value, &metadata)) return;
-    /* A plain string reports a rename or a copy like any other change. */
-    if (type == KEY_CHUNKED_STRING && is_of_key(metadata.events[0])) metadata.events[0] = EVENT_SET;
-    if (effect->previous_revision == 0 || is_of_key(metadata.events[0]))
-        tell(core, CONFIG_EVENT_NEW, "new", effect);
-    /* Only the metadata of a collection records which command has changed it. */
-    if (!key_type_is_collection(type))
-        tell(core, type_table[type].event_class, type == KEY_JSON ? "json.set" : "set", effect);
-    notify_event(core, metadata.events[0], effect);
-    notify_event(core, metadata.events[1], effect);
+    if (effect->event == EVENT_NONE && key_type_is_collection(type)) {
+        struct metadata metadata;
+        if (!metadata_decode(effect->value, &metadata)) return events;
+        memcpy(events.codes, metadata.events, sizeof metadata.events);
+    } else if (effect->event == EVENT_NONE) {
+        events.codes[0] = type == KEY_JSON ? EVENT_JSON_SET : EVENT_SET;
+    }
+    /* Redis deletes a key before it moves another one there. */
+    events.is_new = effect->previous_revision == 0 || is_of_key(events.codes[0]);
+    return events;
 }
 
-static void notify_delete(struct core *core, const struct effect *effect)
+static struct key_events events_of_delete(const struct effect *effect)
 {
-    const enum key_type type = key_type_visible(effect_type(effect));
-    const uint64_t events = key_type_is_collection(type) ? effect->expiry_ms : 0;
-    if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0) {
-        tell(core, CONFIG_EVENT_EXPIRED, "expired", effect);
-        return;
-    }
-    if (effect->expiry_ms == EVENT_EVICTED) {
-        tell(core, CONFIG_EVENT_EVICTED, "evicted", effect);
-        return;
-    }
-    notify_event(core, (uint8_t)events, effect);
-    notify_event(core, (uint8_t)(events >> 8), effect);
-    if (!is_of_key((uint8_t)events)) tell(core, CONFIG_EVENT_GENERIC, "del", effect);
+    if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0)
+        return (struct key_events){.codes = {EVENT_EXPIRED}};
+    if (effect->event != EVENT_NONE) return (struct key_events){.codes = {effect->event}};
+    const uint8_t first = (uint8_t)effect->expiry_ms;
+    const bool has_del = first != EVENT_EVICTED && !is_of_key(first);
+    return (struct key_events){
+        .codes = {first, (uint8_t)(effect->expiry_ms >> 8), has_del ? EVENT_DEL : EVENT_NONE}};
 }
+
+static struct key_events effect_events(const struct effect *effect)
+{
+    switch (effect->kind) {
+    case EFFECT_PUT: return events_of_put(effect);
+    case EFFECT_DELETE: return events_of_delete(effect);
+    case EFFECT_EXPIRE_AT:
+        return (struct key_events){
+            .codes = {effect->expiry_ms == 0 ? EVENT_PERSIST : EVENT_EXPIRE}};
+    default: return (struct key_events){0}; /* Redis has no event for FLUSHALL either. */
+    }
+}
+
+/* A RENAME or MOVE logs the delete first if the value is a collection, and otherwise the put. Returns the event of the
+ * effect that then follows @effect, or EVENT_NONE. */
+static uint8_t second_half(const struct effect *effect, uint8_t code)
+{
+    if (effect->event == EVENT_RENAME_TO) return EVENT_RENAME_FROM;
+    if (effect->event == EVENT_MOVE_TO) return EVENT_MOVE_FROM;
+    if (effect->event != EVENT_NONE) return EVENT_NONE;
+    if (code == EVENT_RENAME_FROM) return EVENT_RENAME_TO;
+    return code == EVENT_MOVE_FROM ? EVENT_MOVE_TO : EVENT_NONE;
+}
+
+/* Advances @walk to the next change of a client's key, if that is the second half of @first and has the event @code.
+ * Another shard may have that half. */
+static bool find_second_half(struct effect_walk *walk, const struct effect *first, uint8_t code,
+                             struct effect *second)
+{
+    struct effect_walk ahead = *walk;
+    while (effect_walk_next(&ahead, second) == OK && (second->flags & EFFECT_FLAG_JOINED) != 0) {
+        if (space_has_elements(second->space)) continue;
+        if (effect_is_internal(second) && !notices_is_key(second->key)) continue;
+        if (effect_events(second).codes[0] != code ||
+            (second->event == EVENT_NONE) != (first->event == EVENT_NONE))
+            return false;
+        *walk = ahead;
+        return true;
+    }
+    return false;
+}
+
+static void send_of(struct core *core, uint8_t code, const struct effect *effect)
+{
+    send_event(core, code, space_database(effect->space), effect->key);
+}
+
+static void notify_change(struct core *core, struct effect_walk *walk, const struct effect *effect)
+{
+    struct effect second;
+    const struct key_events events = effect_events(effect);
+    const uint8_t code = second_half(effect, events.codes[0]);
+    if (code != EVENT_NONE && find_second_half(walk, effect, code, &second)) {
+        const bool is_put = effect->kind == EFFECT_PUT;
+        send_of(core, EVENT_NEW, is_put ? effect : &second);
+        send_of(core, is_put ? code : events.codes[0], is_put ? &second : effect);
+        send_of(core, is_put ? events.codes[0] : code, is_put ? effect : &second);
+        return;
+    }
+
+    if (events.is_new) send_of(core, EVENT_NEW, effect);
+    for (uint32_t i = 0; i < sizeof events.codes; i++) send_of(core, events.codes[i], effect);
+}
+
+/* ---- following the log ------------------------------------------------------------------------ */
 
 /* Notifications follow the log at a distance: a SWAPDB that is applied may lie ahead of them. */
 static void note_names(struct pubsub *pubsub, const uint8_t *table)
@@ -112,21 +179,16 @@ static void note_names(struct pubsub *pubsub, const uint8_t *table)
     memcpy(pubsub->databases, table, sizeof pubsub->databases);
 }
 
-static void tell_effect(struct core *core, const struct effect *effect)
+static void tell_effect(struct core *core, struct effect_walk *walk, const struct effect *effect)
 {
     if (space_has_elements(effect->space)) return;
-    if (effect_is_internal(effect)) {
-        if (slice_equal(effect->key, reserved_databases()) && effect->value.size == SPACE_DATABASES)
-            note_names(core->pubsub, effect->value.data);
-        return;
-    }
-    switch (effect->kind) {
-    case EFFECT_PUT: notify_put(core, effect); break;
-    case EFFECT_DELETE: notify_delete(core, effect); break;
-    case EFFECT_EXPIRE_AT:
-        tell(core, CONFIG_EVENT_GENERIC, effect->expiry_ms == 0 ? "persist" : "expire", effect);
-        break;
-    default: break; /* Redis has no event for FLUSHALL either. */
+    if (!effect_is_internal(effect)) {
+        notify_change(core, walk, effect);
+    } else if (notices_is_key(effect->key)) {
+        send_notices(core, effect->value);
+    } else if (slice_equal(effect->key, reserved_databases()) &&
+               effect->value.size == SPACE_DATABASES) {
+        note_names(core->pubsub, effect->value.data);
     }
 }
 
@@ -149,7 +211,8 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
     pubsub->is_own_entry = record->term == pubsub->led_term;
     effect_walk_resume(&walk, record->payload, pubsub->position, pubsub->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
-        if (!ownership_hides(core->shard, &effect, record->index)) tell_effect(core, &effect);
+        if (!ownership_hides(core->shard, &effect, record->index))
+            tell_effect(core, &walk, &effect);
         if (--*budget > 0 && list_empty(&pubsub->queue)) continue;
         pubsub->position = walk.position;
         pubsub->ordinal = walk.ordinal + 1;
@@ -184,6 +247,18 @@ static NOINLINE void notify(struct core *core, uint64_t applied)
     }
 }
 
+/* They follow the events of all entries that their commands may have seen. */
+static COLD void send_unlogged(struct core *core, uint64_t applied)
+{
+    struct notices *notices = &core->shard->notices;
+    if (core->pubsub->next <= applied) return;
+    core->pubsub->is_own_entry = true;
+    send_notices(core, buf_slice(&notices->unlogged));
+    core->pubsub->missed += notices->dropped_count;
+    notices->dropped_count = 0;
+    buf_close(&notices->unlogged);
+}
+
 void pubsub_turn(struct core *core)
 {
     struct pubsub *pubsub = core->pubsub;
@@ -196,8 +271,11 @@ void pubsub_turn(struct core *core)
         pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
         pubsub->ordinal = 0;
         note_names(pubsub, store_databases(store));
+        if (core->shard->notices.unlogged.size > 0) buf_close(&core->shard->notices.unlogged);
         return;
     }
     notify(core, applied);
+    if (core->shard->notices.unlogged.size + core->shard->notices.dropped_count > 0)
+        send_unlogged(core, applied);
     if (core->shard->id != 0) pubsub_shards_send_events(core);
 }

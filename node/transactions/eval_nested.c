@@ -96,6 +96,7 @@ void eval_part_run(struct eval *part)
 
     /* It saw a locked key as absent, and nothing may act on its reply. */
     if (jobs->roll_forward != NULL && jobs->is_hit) eval_defer(part, WAIT_LOCK);
+    if (part->notice_size != 0 && part->write_set == NULL) notices_finish(part);
 }
 
 static NOINLINE void tally_part(const struct eval *eval, const struct eval *part, uint64_t begin)

@@ -120,6 +120,7 @@ static void write_metadata(struct collection *collection)
 
     struct effect effect = {.kind = is_deleted ? EFFECT_DELETE : EFFECT_PUT,
                             .flags = EFFECT_FLAGS_OF(collection->type),
+                            .event = collection->effect_event,
                             .space = space,
                             .expiry_ms = is_deleted ? get_u16(metadata->events)
                                                     : collection->expiry_ms,
@@ -325,9 +326,18 @@ FLATTEN NOINLINE struct collection *collection_open(struct eval *eval, struct sl
         collection->expiry_ms = 0;
     }
     if ((eval->command->flags & CMD_WRITE) == 0)
-        eval_note_read(eval, collection_exists(collection));
+        eval_note_read(eval, key, collection_exists(collection));
     hashtable_link(&all->open, &collection->link, hash_of(all, key));
     if (++all->open_count > CHAIN_COUNT * all->open.used) grow_table(eval, all);
+    return collection;
+}
+
+struct collection *collection_open_source(struct eval *eval, struct slice key, enum key_type type)
+{
+    const uint32_t count = eval->hits + eval->misses;
+    struct collection *collection = collection_open(eval, key, type);
+    if (eval->hits + eval->misses == count)
+        eval_note_read(eval, key, collection_exists(collection));
     return collection;
 }
 

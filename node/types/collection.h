@@ -27,6 +27,8 @@ struct collection_walk;
 /* Opens the collection at @key, which is borrowed until the task ends. A missing key gives an empty collection, and
  * a key that is already open gives the same object. Another type ends the task with WRONGTYPE. */
 struct collection *collection_open(struct eval *eval, struct slice key, enum key_type type);
+/* The same for a key that is only read. Each call counts as a hit or a miss, also in a write command. */
+struct collection *collection_open_source(struct eval *eval, struct slice key, enum key_type type);
 /* Creates an empty collection that replaces @key when the task ends. The old value stays readable until then. */
 struct collection *collection_create(struct eval *eval, struct slice key, enum key_type type,
                                      uint64_t expiry_ms);

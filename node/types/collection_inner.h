@@ -39,13 +39,14 @@ struct collection {
     enum key_type type;
     uint8_t database;
     bool is_changed;
-    bool is_created;    /* Created rather than opened. */
-    bool replaces;      /* The key's current value has different elements than this collection. */
-    bool is_fresh;      /* This task assigned the id. */
-    bool has_new_names; /* See collection_expect_new_names(). */
-    bool knows_blocks;  /* `blocks` and `is_packed` are valid. */
-    bool is_packed;     /* It has keyed blocks (packed.h). */
-    bool is_pinned;     /* The purge of its range tombstones waits for this job. */
+    bool is_created;      /* Created rather than opened. */
+    bool replaces;        /* The key's current value has different elements than this collection. */
+    bool is_fresh;        /* This task assigned the id. */
+    bool has_new_names;   /* See collection_expect_new_names(). */
+    bool knows_blocks;    /* `blocks` and `is_packed` are valid. */
+    bool is_packed;       /* It has keyed blocks (packed.h). */
+    bool is_pinned;       /* The purge of its range tombstones waits for this job. */
+    uint8_t effect_event; /* effect.event of a chunked string. */
     uint32_t dropped_count; /* Those that its delta deletes. */
     uint32_t edit_count;    /* Embedded elements that were replaced or removed. */
     uint32_t capacity;      /* Capacity of `elements`. */

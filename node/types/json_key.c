@@ -116,18 +116,19 @@ static void end_put(struct eval *eval, struct effect put, uint64_t text_size,
     if (eval->overflows) task_abort(eval);
 }
 
-void json_key_put(struct eval *eval, struct slice key, struct slice text)
+void json_key_put(struct eval *eval, struct slice key, struct slice text, enum metadata_event event)
 {
     struct effect put = begin_put(eval, key, text);
     const struct item before = eval_peek(eval, key);
     check_type(eval, &before);
     put.space = space_of_keys(eval->database);
     put.expiry_ms = before.expiry_ms;
+    put.event = (uint8_t)event;
     end_put(eval, put, text.size, &before);
 }
 
 void json_key_replace(struct eval *eval, uint8_t database, struct slice key, struct slice text,
-                      uint64_t expiry_ms)
+                      uint64_t expiry_ms, enum metadata_event event)
 {
     const uint8_t own = eval->database;
     struct effect put = begin_put(eval, key, text);
@@ -136,14 +137,15 @@ void json_key_replace(struct eval *eval, uint8_t database, struct slice key, str
     eval->database = own;
     put.space = space_of_keys(database);
     put.expiry_ms = expiry_ms;
+    put.event = (uint8_t)event;
     end_put(eval, put, text.size, &before);
 }
 
-void json_key_delete(struct eval *eval, struct slice key)
+void json_key_delete(struct eval *eval, struct slice key, enum metadata_event event)
 {
     const struct item before = eval_peek(eval, key);
     check_type(eval, &before);
     if (eval->waits) task_abort(eval);
-    if (before.exists) eval_delete(eval, key, &before);
+    if (before.exists) eval_delete_as(eval, key, &before, event);
     if (eval->overflows) task_abort(eval);
 }

@@ -15,10 +15,11 @@ bool json_key_exists(struct eval *eval, struct slice key);
 /* Stores @text at @key and keeps its expiry. Another type, a limit or a member that is too old ends the task. This may
  * pause, so @key and @text must be arguments or task memory. A task that writes too much for one iteration is
  * restarted with a write set. */
-void json_key_put(struct eval *eval, struct slice key, struct slice text);
+void json_key_put(struct eval *eval, struct slice key, struct slice text,
+                  enum metadata_event event);
 /* Like json_key_put(), but replaces a key of any type in the stored @database, and sets its expiry. */
 void json_key_replace(struct eval *eval, uint8_t database, struct slice key, struct slice text,
-                      uint64_t expiry_ms);
-void json_key_delete(struct eval *eval, struct slice key);
+                      uint64_t expiry_ms, enum metadata_event event);
+void json_key_delete(struct eval *eval, struct slice key, enum metadata_event event);
 
 #endif

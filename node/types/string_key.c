@@ -92,15 +92,15 @@ static void resize_plain(struct string_key *string, uint64_t size)
     string->size = size;
 }
 
-static void commit_plain(const struct string_key *string)
+static void commit_plain(const struct string_key *string, enum metadata_event event)
 {
     struct eval *eval = string->eval;
     const struct slice value = slice_of(string->plain, string->size);
     const struct item before = eval_peek(eval, string->key);
     if (eval->waits) task_abort(eval);
     if (value.size <= PREPARE_BUILD_SIZE) {
-        eval_put(eval, string->key, value, string->item.expiry_ms, &before);
-    } else if (!eval_put_copy(eval, string->key, value, string->item.expiry_ms, &before)) {
+        eval_put_as(eval, string->key, value, string->item.expiry_ms, &before, event);
+    } else if (!eval_put_copy(eval, string->key, value, string->item.expiry_ms, &before, event)) {
         task_abort(eval);
     }
 }
@@ -298,7 +298,7 @@ struct string_key *string_key_open(struct eval *eval, struct slice key)
     }
 
     if (item->type == KEY_STRING) {
-        if ((eval->command->flags & CMD_WRITE) == 0) eval_note_read(eval, item->exists);
+        if ((eval->command->flags & CMD_WRITE) == 0) eval_note_read(eval, key, item->exists);
         string->size = value.size;
     } else {
         string->chunks = collection_open(eval, key, KEY_CHUNKED_STRING);
@@ -659,15 +659,16 @@ void string_key_write(struct string_key *string, uint64_t offset, struct slice b
     }
 }
 
-void string_key_commit(struct string_key *string)
+void string_key_commit(struct string_key *string, enum metadata_event event)
 {
     if (!string->is_changed) return;
     if (string->chunks == NULL) {
-        commit_plain(string);
+        commit_plain(string, event);
         return;
     }
 
     /* The metadata follows when the task ends. */
+    string->chunks->effect_event = (uint8_t)event;
     for (uint64_t i = 0; i < string->slot_count; i++)
         flush_buffer(string->chunks, string->slots[i]);
     if (string->chunks->metadata.count == 0) store_chunk(string->chunks, 0, slice_text(""));
@@ -686,5 +687,5 @@ void string_key_copy_chunks(struct collection *to, struct collection *from)
     to->metadata.added_count = metadata->added_count;
     for (uint64_t at = 0; string_key_next(&source, &at, source.size, &bytes); at += bytes.size)
         write_chunks(copy, at, bytes);
-    string_key_commit(copy);
+    string_key_commit(copy, EVENT_NONE);
 }

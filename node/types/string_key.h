@@ -65,8 +65,9 @@ bool string_key_bit_count(const struct string_key *string, uint64_t *count);
 void string_key_grow(struct string_key *string, uint64_t size);
 /* Overwrites bytes within the string. @bytes must stay valid across a pause. Even an empty write is a change. */
 void string_key_write(struct string_key *string, uint64_t offset, struct slice bytes);
-/* Writes the string if it was created, has grown or was changed. */
-void string_key_commit(struct string_key *string);
+/* Writes the string if it was created, has grown or was changed. Its keyspace notification is then @event, or `set`
+ * for EVENT_NONE. */
+void string_key_commit(struct string_key *string, enum metadata_event event);
 
 /* collection.h renames, copies and deletes chunked strings. This fills the created collection @to for it. */
 void string_key_copy_chunks(struct collection *to, struct collection *from);

@@ -38,12 +38,13 @@ static inline enum err check_flags(const uint8_t *at)
 {
     const uint8_t kind = at[4];
     const uint8_t flags = at[5];
-    const uint16_t space = get_u16(at + 6);
+    const uint16_t space = at[6];
     if ((get_u32(at + 4) >> 8 & ~(uint32_t)FLAGS_PLAIN) == 0) return OK; /* a string in space 0 */
     if ((flags & ~(FLAGS_PLAIN | EFFECT_TYPE_MASK | FLAG_SPACE)) != 0) return ERR_NEWER;
-    if (space != 0 && (flags & FLAG_SPACE) == 0) return ERR_CORRUPT;
+    if (get_u16(at + 6) != 0 && (flags & FLAG_SPACE) == 0) return ERR_CORRUPT;
     if (effect_type_in(flags) >= KEY_STORED_TYPES || space >= SPACE_COUNT) return ERR_NEWER;
     if (kind == EFFECT_PUT || kind == EFFECT_DELETE) return OK;
+    if (at[7] != 0) return ERR_NEWER;
     if (effect_type_in(flags) != KEY_STRING || !effect_is_change(kind)) return ERR_CORRUPT;
     return kind == EFFECT_FLUSH && space_has_elements(space) ? ERR_CORRUPT : OK;
 }
@@ -67,8 +68,9 @@ void effect_finish(const struct effect *effect, uint8_t *at)
     const uint64_t used = EFFECT_HEADER_SIZE + effect->key.size + effect->value.size;
     at[4] = effect->kind;
     at[5] = effect->flags;
-    if (effect_needs_spaces(effect->space, effect->key)) at[5] |= FLAG_SPACE;
-    put_u16(at + 6, effect->space);
+    const uint16_t space_and_event = (uint16_t)(effect->space | effect->event << 8);
+    if (effect_needs_spaces(space_and_event, effect->key)) at[5] |= FLAG_SPACE;
+    put_u16(at + 6, space_and_event);
     CHECK(check_flags(at) == OK);
     put_u32(at + 8, (uint32_t)effect->key.size);
     put_u32(at + 12, (uint32_t)effect->value.size);
@@ -94,7 +96,8 @@ static inline struct effect effect_at(const uint8_t *at)
     const uint64_t key_size = get_u32(at + 8);
     return (struct effect){.kind = at[4],
                            .flags = (uint8_t)(at[5] & ~FLAG_SPACE),
-                           .space = get_u16(at + 6),
+                           .space = at[6],
+                           .event = at[7],
                            .expiry_ms = get_u64(at + 16),
                            .previous_revision = get_u64(at + 24),
                            .key = slice_of(at + EFFECT_HEADER_SIZE, key_size),
@@ -116,19 +119,18 @@ static inline bool is_padded(const uint8_t *at, uint64_t used)
     return used % 8 == 0 || get_u64(at + used / 8 * 8) >> used % 8 * 8 == 0;
 }
 
-/* Of a string in space 0, and not packed. If it has a key, check_form() finds nothing. */
+/* Of a string in space 0, without an event and not packed. If it has a key, check_form() finds nothing. */
 static inline bool is_plain_put(const uint8_t *at)
 {
     return (get_u32(at + 4) & ~((uint32_t)EFFECT_FLAG_JOINED << 8)) == EFFECT_PUT;
 }
 
-/* A delete or an uncompressed put of any type in any space, with the same guarantee. */
+/* A delete or an uncompressed put of any type, space and event, with the same guarantee. */
 static inline bool is_collection_change(const uint8_t *at)
 {
-    const uint16_t space = get_u16(at + 6);
     const uint32_t flags = at[5] & ~(uint32_t)(EFFECT_FLAG_JOINED | EFFECT_TYPE_MASK);
     return (at[4] == EFFECT_PUT || (at[4] == EFFECT_DELETE && get_u32(at + 12) == 0)) &&
-           flags == (space != 0 ? FLAG_SPACE : 0) && space < SPACE_COUNT &&
+           flags == (get_u16(at + 6) != 0 ? FLAG_SPACE : 0) && at[6] < SPACE_COUNT &&
            effect_type_in(at[5]) < KEY_STORED_TYPES;
 }
 
@@ -140,7 +142,7 @@ static NOINLINE enum err check_form(const uint8_t *at)
     const enum err err = check_flags(at);
     if (err != OK) return err;
     if (!shape_valid(effect.kind, effect.key.size, effect.value.size)) return ERR_CORRUPT;
-    if ((at[5] & FLAG_SPACE) != 0 && !effect_needs_spaces(effect.space, effect.key))
+    if ((at[5] & FLAG_SPACE) != 0 && !effect_needs_spaces(get_u16(at + 6), effect.key))
         return ERR_CORRUPT;
     return packing_valid(effect.kind, effect.flags, effect.value) ? OK : ERR_CORRUPT;
 }

@@ -5,15 +5,16 @@
  *
  *   body     0  u32 count of effects       4  u32 zero
  *   effect   0  u32 checksum: low half of XXH3-64 over bytes 4 .. 32 + key + value
- *            4  u8  kind                   5  u8  flags          6  u16 space (space.h)
+ *            4  u8  kind                   5  u8  flags          6  u8 space (space.h)     7  u8 event
  *            8  u32 key size              12  u32 value size
  *           16  u64 expiry, milliseconds since the epoch, 0 is never
  *           24  u64 revision that the key had before; 0 when it did not exist; 1 to 65,535: it was made by an effect of
  *               the same entry, whose place there is one less
  *           32  key, value
  *
- * Bits 3 to 5 of the flags are the type. Bit 6 is set by effect_needs_spaces(): a program that knows no spaces takes
- * an unknown flag for newer, but a space for damage.
+ * Bits 3 to 5 of the flags are the type. Bit 6 is set by effect_needs_spaces(), and with an event: a program that
+ * knows no spaces takes an unknown flag for newer, but a space for damage. Release 0.5 reads bytes 6 and 7 as the
+ * space, so it takes an effect with an event for newer too.
  *
  * The checksum is the effect's own, so that one value can be read from the disk alone. */
 #ifndef KV_FORMAT_EFFECT_H
@@ -58,6 +59,9 @@ struct effect {
     uint8_t kind;
     uint8_t flags;
     uint16_t space;
+    /* Of a put or delete: the enum metadata_event of its keyspace notification. 0: that follows from the kind, the type
+     * and the metadata. Requires cluster version 9. */
+    uint8_t event;
     uint64_t expiry_ms;
     uint64_t previous_revision;
     struct slice key; /* Borrows from the decoded bytes. */

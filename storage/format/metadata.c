@@ -141,60 +141,20 @@ bool metadata_element_read(enum key_type type, struct slice *embedded, struct el
 
 const char *metadata_event_name(uint8_t event)
 {
-    static const char *const names[] = {
-        [EVENT_LPUSH] = "lpush",
-        [EVENT_RPUSH] = "rpush",
-        [EVENT_LPOP] = "lpop",
-        [EVENT_RPOP] = "rpop",
-        [EVENT_LINSERT] = "linsert",
-        [EVENT_LSET] = "lset",
-        [EVENT_LREM] = "lrem",
-        [EVENT_LTRIM] = "ltrim",
-        [EVENT_SORTSTORE] = "sortstore",
-        [EVENT_SADD] = "sadd",
-        [EVENT_SREM] = "srem",
-        [EVENT_SPOP] = "spop",
-        [EVENT_SINTERSTORE] = "sinterstore",
-        [EVENT_SUNIONSTORE] = "sunionstore",
-        [EVENT_SDIFFSTORE] = "sdiffstore",
-        [EVENT_ZADD] = "zadd",
-        [EVENT_ZINCR] = "zincr",
-        [EVENT_ZREM] = "zrem",
-        [EVENT_ZREMRANGEBYSCORE] = "zremrangebyscore",
-        [EVENT_ZREMRANGEBYRANK] = "zremrangebyrank",
-        [EVENT_ZREMRANGEBYLEX] = "zremrangebylex",
-        [EVENT_ZPOPMIN] = "zpopmin",
-        [EVENT_ZPOPMAX] = "zpopmax",
-        [EVENT_ZINTERSTORE] = "zinterstore",
-        [EVENT_ZUNIONSTORE] = "zunionstore",
-        [EVENT_ZDIFFSTORE] = "zdiffstore",
-        [EVENT_ZRANGESTORE] = "zrangestore",
-        [EVENT_GEORADIUSSTORE] = "georadiusstore",
-        [EVENT_GEOSEARCHSTORE] = "geosearchstore",
-        [EVENT_HSET] = "hset",
-        [EVENT_HINCRBY] = "hincrby",
-        [EVENT_HINCRBYFLOAT] = "hincrbyfloat",
-        [EVENT_HDEL] = "hdel",
-        [EVENT_HEXPIRE] = "hexpire",
-        [EVENT_HPERSIST] = "hpersist",
-        [EVENT_HEXPIRED] = "hexpired",
-        [EVENT_RENAME_FROM] = "rename_from",
-        [EVENT_RENAME_TO] = "rename_to",
-        [EVENT_MOVE_FROM] = "move_from",
-        [EVENT_MOVE_TO] = "move_to",
-        [EVENT_COPY_TO] = "copy_to",
-        [EVENT_RESTORE] = "restore",
-        [EVENT_XADD] = "xadd",
-        [EVENT_XTRIM] = "xtrim",
-        [EVENT_XDEL] = "xdel",
-        [EVENT_XSETID] = "xsetid",
-        [EVENT_XGROUP_CREATE] = "xgroup-create",
-        [EVENT_XGROUP_SETID] = "xgroup-setid",
-        [EVENT_XGROUP_DESTROY] = "xgroup-destroy",
-        [EVENT_XGROUP_CREATECONSUMER] = "xgroup-createconsumer",
-        [EVENT_XGROUP_DELCONSUMER] = "xgroup-delconsumer",
-        [EVENT_EVICTED] = "evicted",
-        [EVENT_SET] = "set",
+    static const char *const names[EVENT_CODES] = {
+#define EVENT(code, name, class, next) [EVENT_##code] = (name),
+#include "storage/format/events.def"
+#undef EVENT
     };
-    return event < sizeof names / sizeof names[0] ? names[event] : NULL;
+    return event < EVENT_CODES ? names[event] : NULL;
+}
+
+uint8_t metadata_event_next(uint8_t event)
+{
+    static const uint8_t nexts[EVENT_CODES] = {
+#define EVENT(code, name, class, next) [EVENT_##code] = EVENT_##next,
+#include "storage/format/events.def"
+#undef EVENT
+    };
+    return event < EVENT_CODES ? nexts[event] : EVENT_NONE;
 }

@@ -20,6 +20,7 @@
 #ifndef KV_FORMAT_METADATA_H
 #define KV_FORMAT_METADATA_H
 
+#include "storage/base/check.h"
 #include "storage/format/element.h"
 
 #define METADATA_HEADER_SIZE 3u /* flags and events */
@@ -46,63 +47,16 @@ enum metadata_flag {
     METADATA_LONG_NAMES = 128, /* Some elements may have the form of long_name.h. */
 };
 
-/* The cause of a change, named as in Redis keyspace notifications. The values are stored on disk. */
+/* The cause of a change. The metadata of a chunked string has EVENT_SET for any change of its bytes, and the effect has
+ * the exact event (effect.h). EVENT_EVICTED is only in a delete effect, which then has the type of a string. */
 enum metadata_event {
     EVENT_NONE,
-    EVENT_LPUSH,
-    EVENT_RPUSH,
-    EVENT_LPOP,
-    EVENT_RPOP,
-    EVENT_LINSERT,
-    EVENT_LSET,
-    EVENT_LREM,
-    EVENT_LTRIM,
-    EVENT_SORTSTORE,
-    EVENT_SADD,
-    EVENT_SREM,
-    EVENT_SPOP,
-    EVENT_SINTERSTORE,
-    EVENT_SUNIONSTORE,
-    EVENT_SDIFFSTORE,
-    EVENT_ZADD,
-    EVENT_ZINCR,
-    EVENT_ZREM,
-    EVENT_ZREMRANGEBYSCORE,
-    EVENT_ZREMRANGEBYRANK,
-    EVENT_ZREMRANGEBYLEX,
-    EVENT_ZPOPMIN,
-    EVENT_ZPOPMAX,
-    EVENT_ZINTERSTORE,
-    EVENT_ZUNIONSTORE,
-    EVENT_ZDIFFSTORE,
-    EVENT_ZRANGESTORE,
-    EVENT_GEORADIUSSTORE,
-    EVENT_GEOSEARCHSTORE,
-    EVENT_HSET,
-    EVENT_HINCRBY,
-    EVENT_HINCRBYFLOAT,
-    EVENT_HDEL,
-    EVENT_HEXPIRE,
-    EVENT_HPERSIST,
-    EVENT_HEXPIRED,
-    EVENT_RENAME_FROM,
-    EVENT_RENAME_TO,
-    EVENT_MOVE_FROM,
-    EVENT_MOVE_TO,
-    EVENT_COPY_TO,
-    EVENT_RESTORE,
-    EVENT_XADD,
-    EVENT_XTRIM,
-    EVENT_XDEL,
-    EVENT_XSETID,
-    EVENT_XGROUP_CREATE,
-    EVENT_XGROUP_SETID,
-    EVENT_XGROUP_DESTROY,
-    EVENT_XGROUP_CREATECONSUMER,
-    EVENT_XGROUP_DELCONSUMER,
-    EVENT_EVICTED, /* Only in a delete effect, which then has the type of a string. */
-    EVENT_SET,     /* Any change of the bytes of a chunked string. */
+#define EVENT(code, name, class, next) EVENT_##code,
+#include "storage/format/events.def"
+#undef EVENT
+    EVENT_CODES
 };
+STATIC_CHECK(EVENT_CODES <= 256 && EVENT_EVICTED == 52, "a code is a byte, and is stored on disk");
 
 struct metadata {
     uint8_t flags;
@@ -148,5 +102,7 @@ static inline struct slice metadata_flat_body(struct slice value)
 bool metadata_element_read(enum key_type type, struct slice *embedded, struct element *element);
 /* NULL for no event, or an event from a newer version. */
 const char *metadata_event_name(uint8_t event);
+/* The event that follows @event on the same key, or EVENT_NONE. */
+uint8_t metadata_event_next(uint8_t event);
 
 #endif

@@ -83,7 +83,7 @@ class Bitmaps(unittest.TestCase):
             self.assertEqual([b"k"], client.call("SCAN", 0, "TYPE", "string", "COUNT", 1000)[1])
             listener.call("SUBSCRIBE", "__keyspace@0__:other")
             client.pipeline([("RENAME", "k", "other"), ("APPEND", "other", "x"), ("RENAME", "other", "k")])
-            self.assertEqual([b"set", b"set", b"del"], [listener.read()[2] for _ in range(3)])
+            self.assertEqual([b"rename_to", b"append", b"rename_from"], [listener.read()[2] for _ in range(3)])
 
 
 if __name__ == "__main__":

@@ -116,7 +116,7 @@ class Sharded(unittest.TestCase):
         self.call("SET", "string", 1)  # Its class is off.
         for command in ("JSON.SET", "k", "$", STRING), ("JSON.STRAPPEND", "k", "$", '"g"'), ("JSON.DEL", "k"):
             self.call(*command)
-        self.assertEqual([[b"__keyevent@4__:" + name, b"k"] for name in (b"json.set", b"json.set", b"del")],
+        self.assertEqual([[b"__keyevent@4__:" + name, b"k"] for name in (b"json.set", b"json.strappend", b"json.del")],
                          [listener.read()[2:] for _ in range(3)])
 
     def test_a_change_invalidates_a_cached_document(self):

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The same random commands on collections make redis-server and a node send the same keyspace notifications."""
+"""Keyspace notifications, compared with real servers: the recording that test_events.py uses, and random commands.
+
+RECORD=1 rewrites the recording."""
 
 import os
 import random
@@ -8,6 +10,7 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
+import event_cases
 import harness
 from harness import Client, Cluster
 from reference import Redis
@@ -28,23 +31,33 @@ def events_of(port, letters, commands):
             yield events
 
 
-def orders(events):
-    """Those that are promised: of all events but `new`, and of all events of one key in one database."""
-    def place(event):
-        way, _, name = event[0].partition(b":")
-        return way, name if b"keyspace" in way else event[1]
-    return [event for event in events if b":new" not in b":".join(event)], sorted(events, key=place)
+class Recording(unittest.TestCase):
+    def test_is_what_redis_sends(self):
+        events, classes = {}, {}
+        for release, groups in event_cases.FORMS.items():
+            with Redis(release) as redis:
+                run, cases = event_cases.Run(redis.port), event_cases.cases_of(groups)
+                (sent,) = run.events(cases)
+                for mode in event_cases.in_multi, event_cases.in_scripts:
+                    self.assertEqual(event_cases.differences(sent, run.events(cases, mode)[0]), [])
+                classes = classes or event_cases.classes_of(run, event_cases.examples(sent))
+                events |= sent
+        text = event_cases.format_recording(events, classes)
+        if os.environ.get("RECORD"):
+            with open(event_cases.RECORDING, "w", encoding="ascii") as file:
+                file.write(text)
+        self.assertEqual(event_cases.format_recording(*event_cases.read_recording()), text)
 
 
 class LikeRedis(unittest.TestCase):
     def test_random_commands_tell_the_same(self):
         rng = random.Random(SEED)
-        with Redis("7.2") as redis, Cluster(1) as cluster:
-            for letters, count in {"KAn": 10_000 if harness.LONG else 1000, **dict.fromkeys("glshzt", 100)}.items():
+        with Redis("7.4") as redis, Cluster(1) as cluster:
+            for letters, count in {"KAnm": 10_000 if harness.LONG else 1000, **dict.fromkeys("glshzt", 100)}.items():
                 commands = [random_command(rng, [*FORMS, "SWAPDB 2 12"], (1, 1, 1, 2, 5, 170)) for _ in range(count)]
                 told = [list(events_of(port, letters, commands)) for port in (redis.port, cluster.nodes[0].client_port)]
                 for command, theirs, ours in zip(commands, *told):
-                    self.assertEqual(orders(theirs), orders(ours), (SEED, letters, command[:8]))
+                    self.assertEqual(theirs, ours, (SEED, letters, command[:8]))
 
 
 if __name__ == "__main__":

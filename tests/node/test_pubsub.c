@@ -173,6 +173,7 @@ TEST(pubsub, notifications_tell_what_effects_did)
                 "*4 $8 pmessage $6 __key* $22 __keyevent@0__:persist $1 k "
                 "*4 $8 pmessage $6 __key* $18 __keyevent@0__:del $1 k "
                 "*4 $8 pmessage $6 __key* $18 __keyevent@0__:new $1 l "
+                "*4 $8 pmessage $6 __key* $21 __keyevent@0__:expire $1 l "
                 "*4 $8 pmessage $6 __key* $22 __keyevent@0__:expired $1 l ");
     EXPECT_TEXT(ask(&fixture, 0, "CONFIG SET notify-keyspace-events \"\""), "+OK ");
     (void)ask(&fixture, 0, "SET k v");

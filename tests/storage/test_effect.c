@@ -23,6 +23,7 @@ static void expect_same(const struct effect *a, const struct effect *b)
 {
     EXPECT_EQ(a->kind, b->kind);
     EXPECT_EQ(a->flags, b->flags);
+    EXPECT_EQ(a->event, b->event);
     EXPECT_EQ(a->expiry_ms, b->expiry_ms);
     EXPECT_EQ(a->previous_revision, b->previous_revision);
     EXPECT_TRUE(slice_equal(a->key, b->key));
@@ -427,4 +428,27 @@ TEST(effect, the_fast_path_accepts_no_other_kinds_flags_or_spaces)
         EXPECT_EQ(effect_decode_trusted(buf_slice(&bytes), &read, &size), fast);
     }
     buf_close(&bytes);
+}
+
+TEST(effect, an_event_takes_no_room_and_is_too_new_for_release_0_5)
+{
+    struct buf out = {0};
+    struct effect effect = put_of("key", "value");
+    const uint64_t size = effect_size(&effect);
+    for (uint32_t event = 1; event <= UINT8_MAX; event++) {
+        effect.event = (uint8_t)event;
+        effect.space = (uint16_t)(event % 2 * 6);
+        expect_round_trip(&effect);
+        out.size = 0;
+        effect_encode(&effect, &out);
+        EXPECT_EQ(out.size, size);
+        EXPECT_TRUE(effect_is_put(buf_slice(&out), effect.key, 5, false, true));
+        /* That release returns ERR_NEWER for such a space, if the flag for spaces is set. */
+        EXPECT_TRUE(get_u16(out.data + 6) >= SPACE_COUNT && (out.data[5] & 64) != 0);
+    }
+
+    uint64_t decoded_size = 0;
+    out.data[5] = 0;
+    EXPECT_EQ(effect_decode_trusted(buf_slice(&out), &effect, &decoded_size), ERR_CORRUPT);
+    buf_close(&out);
 }

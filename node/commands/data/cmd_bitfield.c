@@ -112,7 +112,8 @@ static bool compute(const struct step *step, int64_t old, int64_t *number)
 
 /* ---- the command ---------------------------------------------------------------------------------------- */
 
-static void run_step(struct eval *eval, const struct step *step, struct string_key *string)
+/* Returns true for a write that does not fail. */
+static bool run_step(struct eval *eval, const struct step *step, struct string_key *string)
 {
     uint8_t bytes[FIELD_SIZE_MAX];
     const uint64_t offset = step->bit_offset / 8;
@@ -123,13 +124,14 @@ static void run_step(struct eval *eval, const struct step *step, struct string_k
     int64_t number = old;
     if (step->verb != VERB_GET && !compute(step, old, &number)) {
         resp_put_null(eval->out, eval->protocol);
-        return;
+        return false;
     }
 
     resp_put_int(eval->out, step->verb == VERB_INCRBY ? number : old);
-    if (number == old) return;
+    if (number == old) return step->verb != VERB_GET;
     bitmap_set(bytes, first, step->width, (uint64_t)number);
     string_key_write(string, offset, field);
+    return true;
 }
 
 void cmd_bitfield(struct eval *eval)
@@ -139,11 +141,13 @@ void cmd_bitfield(struct eval *eval)
         task_fail(eval, "ERR BITFIELD_RO only supports the GET subcommand");
 
     struct string_key *string = string_key_open(eval, eval->args[1]);
+    if (plan.write_end == 0) eval_note_source(eval, eval->args[1], string_key_item(string)->exists);
     string_key_grow(string, plan.write_end); /* As in Redis, even for a step that fails. */
     resp_put_array(eval->out, plan.count);
+    bool has_written = false;
     for (uint32_t i = 0; i < plan.count; i++) {
         if (i % WORK_ELEMENTS_PER_UNIT == 0) task_work(eval, 4);
-        run_step(eval, &plan.steps[i], string);
+        has_written |= run_step(eval, &plan.steps[i], string);
     }
-    string_key_commit(string);
+    string_key_commit(string, has_written ? EVENT_SETBIT : EVENT_SILENT);
 }

@@ -58,7 +58,7 @@ void cmd_setbit(struct eval *eval)
         bitmap_set(&byte, bit_offset % 8, 1, (uint64_t)bit);
         string_key_write(string, offset, slice_of(&byte, 1));
     }
-    string_key_commit(string);
+    string_key_commit(string, EVENT_SETBIT);
     resp_put_int(eval->out, old_bit);
 }
 
@@ -317,6 +317,7 @@ void cmd_bitop(struct eval *eval)
     bitop.mask = task_buf(eval);
     for (uint32_t i = 0; i < bitop.count; i++) {
         struct string_key *string = string_key_open(eval, eval->args[3 + i]);
+        eval_note_source(eval, eval->args[3 + i], string_key_item(string)->exists);
         bitop.operands[i] = (struct operand){.string = string};
         if (string_key_size(string) > size) size = string_key_size(string);
         stored_size += string_key_stored_size(string);
@@ -332,7 +333,7 @@ void cmd_bitop(struct eval *eval)
         const uint64_t step = is_sparse ? BITOP_SPARSE_WINDOW_SIZE : BITOP_WINDOW_SIZE;
         for (uint64_t at = skip_zeros(&bitop, 0); at < size; at = skip_zeros(&bitop, at + step))
             string_key_write(result, at, combine(&bitop, at, smaller(at + step, size)));
-        string_key_commit(result);
+        string_key_commit(result, EVENT_NONE);
     }
     resp_put_int(eval->out, (int64_t)size);
 }

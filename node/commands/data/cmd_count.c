@@ -21,7 +21,8 @@ static void add_to(struct eval *eval, int64_t delta)
         eval_error(eval, NUMBER_OVERFLOWS);
         return;
     }
-    eval_put(eval, eval->args[1], number_int_text(value, text), item.expiry_ms, &item);
+    eval_put_as(eval, eval->args[1], number_int_text(value, text), item.expiry_ms, &item,
+                EVENT_INCRBY);
     resp_put_int(eval->out, value);
 }
 
@@ -71,6 +72,6 @@ void cmd_incrbyfloat(struct eval *eval)
         return;
     }
     const struct slice sum = number_float_text(value, text);
-    eval_put(eval, eval->args[1], sum, item.expiry_ms, &item);
+    eval_put_as(eval, eval->args[1], sum, item.expiry_ms, &item, EVENT_INCRBYFLOAT);
     resp_put_bulk(eval->out, sum);
 }

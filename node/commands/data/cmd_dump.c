@@ -270,7 +270,7 @@ static void restore_chunks(struct eval *eval, struct rdb_reader *reader, uint64_
         string_key_write(string, extent.offset, extent.bytes);
     }
     cmd_dump_check_end(eval, reader);
-    string_key_commit(string);
+    string_key_commit(string, EVENT_RESTORE);
 }
 
 static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)
@@ -280,7 +280,8 @@ static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_
     (void)next(eval, reader, &string); /* Yields the string or aborts the task. */
     if (!eval_key_fits(eval, key)) task_abort(eval);
     const struct item before = eval_find(eval, key);
-    if (!eval_put_copy(eval, key, string.value, expiry_ms, &before)) task_abort(eval);
+    if (!eval_put_copy(eval, key, string.value, expiry_ms, &before, EVENT_RESTORE))
+        task_abort(eval);
 }
 
 static void restore_collection(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)
@@ -323,7 +324,8 @@ void cmd_restore(struct eval *eval)
     } else if (reader.type == KEY_STRING) {
         (needs_chunks(eval, reader) ? restore_chunks : restore_string)(eval, &reader, expiry_ms);
     } else if (reader.type == KEY_JSON) {
-        json_key_replace(eval, eval->database, eval->args[1], read_json(eval, &reader), expiry_ms);
+        json_key_replace(eval, eval->database, eval->args[1], read_json(eval, &reader), expiry_ms,
+                         EVENT_RESTORE);
     } else if (reader.type == KEY_STREAM) {
         cmd_dump_restore_stream(eval, &reader, expiry_ms, false);
     } else {

@@ -1,6 +1,7 @@
 /* cmd_fields.c - the Redis 8 hash commands that take FIELDS, mostly for field expiry. Error texts match Redis 8.8. */
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_expiry.h"
+#include "node/engine/notices.h"
 #include "node/engine/shard.h"
 
 #define FIELD_EXPIRY_MS_MAX ((INT64_C(1) << 46) - 1) /* Redis' upper limit. */
@@ -286,10 +287,21 @@ static bool may_set(struct collection *hash, const struct request *request)
     return true;
 }
 
+/* Redis sets the fields and deletes them again. */
+static void notify_transient(struct eval *eval, const struct collection *hash)
+{
+    const bool is_new = !collection_exists(hash);
+    if (is_new) notices_add(eval, eval->args[1], EVENT_NEW);
+    notices_add(eval, eval->args[1], EVENT_HSET);
+    notices_add(eval, eval->args[1], EVENT_HDEL);
+    if (is_new) notices_add(eval, eval->args[1], EVENT_DEL);
+}
+
 static void set_fields(struct eval *eval, struct collection *hash, const struct request *request)
 {
     struct element old;
     struct change change = {0};
+    const uint64_t count = collection_count(hash);
     collection_event(hash, EVENT_HSET);
     if (request->expiry_ms != 0) change = begin_change(eval, hash, request->expiry_ms);
     for (uint32_t i = 0; i < request->count; i++) {
@@ -304,6 +316,7 @@ static void set_fields(struct eval *eval, struct collection *hash, const struct 
         }
         (void)collection_put(hash, &field);
     }
+    if (change.deletes && collection_count(hash) == count) notify_transient(eval, hash);
 }
 
 void cmd_hsetex(struct eval *eval)

@@ -374,7 +374,7 @@ static void store_hits(const struct search *search, const struct hit *hits, uint
 static struct search search_of(struct eval *eval, uint32_t key_arg, uint32_t own_options)
 {
     return (struct search){.eval = eval,
-                           .zset = collection_open(eval, eval->args[key_arg], KEY_ZSET),
+                           .zset = collection_open_source(eval, eval->args[key_arg], KEY_ZSET),
                            .allowed = COMMON | own_options};
 }
 

@@ -3,6 +3,7 @@
  * A dense HyperLogLog is changed register by register, like a bitmap. A sparse one is short, and is written whole.
  * Redis' PFCOUNT caches its count in the value; this PFCOUNT is read-only, and caches it in memory. */
 #include "node/engine/eval_cache.h"
+#include "node/engine/notices.h"
 #include "node/types/hll.h"
 #include "node/types/string_key.h"
 
@@ -48,6 +49,7 @@ static void merge_others(struct eval *eval, struct hll *hll, struct buf *scratch
 {
     for (uint32_t at = 2; at < eval->count; at++) {
         const struct hll_key key = open_key(eval, at);
+        eval_note_source(eval, eval->args[at], key.exists);
         merge(eval, hll, read_value(eval, &key, scratch));
     }
 }
@@ -56,7 +58,7 @@ static void store(struct eval *eval, struct slice value)
 {
     if (!eval_value_fits(eval, value.size)) task_abort(eval);
     const struct item item = eval_find(eval, eval->args[1]);
-    eval_put(eval, eval->args[1], value, item.expiry_ms, &item);
+    eval_put_as(eval, eval->args[1], value, item.expiry_ms, &item, EVENT_PFADD);
 }
 
 /* ---- PFADD: these return true if the key has changed ------------------------------------------- */
@@ -83,7 +85,7 @@ static bool add_to_dense(struct eval *eval, struct hll_key *key)
 
     hll_forget_count(key->header);
     string_key_write(key->string, 0, slice_of(key->header, sizeof key->header));
-    string_key_commit(key->string);
+    string_key_commit(key->string, EVENT_PFADD);
     return true;
 }
 
@@ -129,6 +131,7 @@ void cmd_pfmerge(struct eval *eval)
     const struct hll_key key = open_key(eval, 1);
     struct buf *value = task_buf(eval);
     struct hll before = {0};
+    eval_note_source(eval, eval->args[1], key.exists);
     merge(eval, &before, read_value(eval, &key, value));
     struct hll after = before;
     merge_others(eval, &after, value);
@@ -136,9 +139,11 @@ void cmd_pfmerge(struct eval *eval)
     if (is_changed && before.is_dense) {
         /* Only the chunks that differ are logged. */
         string_key_write(key.string, 0, hll_encode(&after, value));
-        string_key_commit(key.string);
+        string_key_commit(key.string, EVENT_PFADD);
     } else if (is_changed) {
         store(eval, hll_encode(&after, value));
+    } else {
+        notices_add(eval, eval->args[1], EVENT_PFADD);
     }
     eval_ok(eval);
 }
@@ -168,7 +173,7 @@ void cmd_pfcount(struct eval *eval)
 
     int64_t count = 0;
     if (eval_cache_find_count(eval, key, revision, &count)) {
-        eval_note_read(eval, true);
+        eval_note_read(eval, key, true);
     } else {
         count = count_keys(eval);
         eval_cache_put_count(eval, key, revision, count);

@@ -132,7 +132,13 @@ static void store(struct eval *eval, const struct request *request, const struct
     }
     const struct slice value = request->is_float ? number_float_text(number, text)
                                                  : number_int_text((int64_t)number, text);
-    eval_put(eval, eval->args[1], value, expiry_ms, item);
+    enum metadata_event event = request->is_float ? EVENT_INCRBYFLOAT : EVENT_INCRBY;
+    if (!keeps_expiry && expiry_ms != 0) {
+        event = request->is_float ? EVENT_INCRBYFLOAT_EXPIRE : EVENT_INCRBY_EXPIRE;
+    } else if (expiry_ms == 0 && item->expiry_ms != 0) {
+        event = request->is_float ? EVENT_INCRBYFLOAT_PERSIST : EVENT_INCRBY_PERSIST;
+    }
+    eval_put_as(eval, eval->args[1], value, expiry_ms, item, event);
 }
 
 static void reply_number(struct eval *eval, const struct request *request, long double number)

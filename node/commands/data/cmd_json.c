@@ -233,7 +233,7 @@ uint64_t cmd_json_store(struct json_call *call)
                     DOCUMENT_DEPTH_MAX);
         task_abort(eval);
     }
-    json_key_put(eval, call->key, buf_slice(out));
+    json_key_put(eval, call->key, buf_slice(out), call->event);
     call->splices->size = 0;
     return count;
 }

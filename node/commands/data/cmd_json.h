@@ -21,6 +21,8 @@ struct json_call {
     struct document_context context;
     struct slice key, document;
     const struct jsonpath *path;
+    enum metadata_event event; /* Of a write. */
+    bool always_notifies;      /* RedisJSON sends that even if nothing has changed. */
     /* The parsed arguments. */
     struct slice value;
     uint64_t length; /* What `value` adds to a string or an array. */

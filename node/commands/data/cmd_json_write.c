@@ -1,5 +1,6 @@
 /* cmd_json_write.c - the JSON commands that write. See cmd_json.h. */
 #include "node/commands/data/cmd_json.h"
+#include "node/engine/notices.h"
 
 #define NUMBERS (CMD_JSON_KIND(INTEGER) | CMD_JSON_KIND(NUMBER))
 
@@ -17,6 +18,14 @@ void cmd_json_arrinsert(struct eval *eval);
 void cmd_json_arrpop(struct eval *eval);
 void cmd_json_arrtrim(struct eval *eval);
 
+static struct json_call begin(struct eval *eval, enum metadata_event event, uint32_t path_at,
+                              uint32_t count_max)
+{
+    struct json_call call = cmd_json_begin(eval, path_at, count_max);
+    call.event = event;
+    return call;
+}
+
 static void load_existing(struct json_call *call)
 {
     if (!cmd_json_load(call)) task_fail(call->eval, CMD_JSON_NO_KEY);
@@ -26,7 +35,8 @@ static void update(struct json_call *call, const struct json_visitor *visitor)
 {
     load_existing(call);
     cmd_json_visit(call, visitor);
-    (void)cmd_json_store(call); /* The reply is complete. */
+    if (cmd_json_store(call) == 0 && call->always_notifies)
+        notices_add(call->eval, call->key, call->event);
 }
 
 /* The empty slice before the closing bracket or quote. */
@@ -74,13 +84,13 @@ static bool set(struct json_call *call, enum set_mode mode)
     if (is_root && mode != SET_MERGE) {
         if (mode != SET_ALWAYS && json_key_exists(eval, call->key) != (mode == SET_IF_PRESENT))
             return false;
-        json_key_put(eval, call->key, call->value);
+        json_key_put(eval, call->key, call->value, call->event);
         return true;
     }
     if (!cmd_json_load(call)) {
         if (mode == SET_IF_PRESENT) return false;
         if (!is_root) task_fail(eval, "ERR new objects must be created at the root");
-        json_key_put(eval, call->key, call->value);
+        json_key_put(eval, call->key, call->value, call->event);
         return true;
     }
     const struct jsonpath_matches matches = cmd_json_select(call, call->path);
@@ -104,7 +114,7 @@ static void set_and_reply(struct json_call *call, enum set_mode mode)
 
 void cmd_json_set(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, UINT32_MAX);
+    struct json_call call = begin(eval, EVENT_JSON_SET, 2, UINT32_MAX);
     enum set_mode mode = SET_ALWAYS;
     for (uint32_t at = 4; at < eval->count; at++) {
         const struct slice option = eval->args[at];
@@ -120,7 +130,7 @@ void cmd_json_set(struct eval *eval)
 
 void cmd_json_merge(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, 4);
+    struct json_call call = begin(eval, EVENT_JSON_MERGE, 2, 4);
     set_and_reply(&call, SET_MERGE);
 }
 
@@ -128,7 +138,7 @@ void cmd_json_merge(struct eval *eval)
 void cmd_json_mset(struct eval *eval)
 {
     if (eval->count % 3 != 1) cmd_json_fail_arity(eval);
-    struct json_call call = cmd_json_begin(eval, UINT32_MAX, UINT32_MAX);
+    struct json_call call = begin(eval, EVENT_JSON_MSET, UINT32_MAX, UINT32_MAX);
     /* An error may reveal that a key has expired. */
     for (uint32_t at = 1; at < eval->count; at += 3) (void)json_key_exists(eval, eval->args[at]);
     task_keep_expiries(eval);
@@ -147,7 +157,7 @@ static uint64_t delete_matches(struct json_call *call)
 {
     if (jsonpath_is_root(call->path)) {
         if (!json_key_exists(call->eval, call->key)) return 0;
-        json_key_delete(call->eval, call->key);
+        json_key_delete(call->eval, call->key, call->event);
         return 1;
     }
     if (!cmd_json_load(call)) return 0;
@@ -162,7 +172,7 @@ static uint64_t delete_matches(struct json_call *call)
 
 void cmd_json_del(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, 3);
+    struct json_call call = begin(eval, EVENT_JSON_DEL, 2, 3);
     const uint64_t count = delete_matches(&call);
     resp_put_int(eval->out, (int64_t)count);
 }
@@ -181,7 +191,7 @@ static const char *cleared(struct slice value)
 
 void cmd_json_clear(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, 3);
+    struct json_call call = begin(eval, EVENT_JSON_CLEAR, 2, 3);
     load_existing(&call);
     const struct jsonpath_matches matches = cmd_json_select(&call, call.path);
     for (uint64_t i = 0; i < matches.count; i++) {
@@ -211,7 +221,7 @@ void cmd_json_toggle(struct eval *eval)
 {
     static const struct json_visitor visitor = {toggle, CMD_JSON_KIND(BOOLEAN), "not a bool",
                                                 false};
-    struct json_call call = cmd_json_begin(eval, 2, 3);
+    struct json_call call = begin(eval, EVENT_JSON_TOGGLE, 2, 3);
     update(&call, &visitor);
 }
 
@@ -252,11 +262,12 @@ static void reply_results_as_text(struct json_call *call)
     cmd_json_reply_bulk(call->eval, buf_slice(text));
 }
 
-static void update_numbers(struct eval *eval, enum document_operator operation)
+static void update_numbers(struct eval *eval, enum document_operator operation,
+                           enum metadata_event event)
 {
     static const struct json_visitor visitor = {reply_result, NUMBERS, "does not contains a number",
                                                 false};
-    struct json_call call = cmd_json_begin(eval, 2, 4);
+    struct json_call call = begin(eval, event, 2, 4);
     call.operation = operation;
     cmd_json_parse_value(&call, 3);
     if (!document_is_number(call.value))
@@ -274,12 +285,12 @@ static void update_numbers(struct eval *eval, enum document_operator operation)
 
 void cmd_json_numincrby(struct eval *eval)
 {
-    update_numbers(eval, DOCUMENT_ADD);
+    update_numbers(eval, DOCUMENT_ADD, EVENT_JSON_NUMINCRBY);
 }
 
 void cmd_json_nummultby(struct eval *eval)
 {
-    update_numbers(eval, DOCUMENT_MULTIPLY);
+    update_numbers(eval, DOCUMENT_MULTIPLY, EVENT_JSON_NUMMULTBY);
 }
 
 static void append_string(struct json_call *call, struct slice string)
@@ -293,7 +304,7 @@ void cmd_json_strappend(struct eval *eval)
 {
     static const struct json_visitor visitor = {append_string, CMD_JSON_KIND(STRING),
                                                 "not a string", false};
-    struct json_call call = cmd_json_begin(eval, eval->count > 3 ? 2 : UINT32_MAX, 4);
+    struct json_call call = begin(eval, EVENT_JSON_STRAPPEND, eval->count > 3 ? 2 : UINT32_MAX, 4);
     cmd_json_parse_value(&call, eval->count - 1);
     if (document_kind_of(call.value) != DOCUMENT_STRING)
         task_fail(eval, "ERR the value to append must be a JSON string, with its quotes");
@@ -353,14 +364,14 @@ static void parse_elements(struct json_call *call, uint32_t first)
 
 void cmd_json_arrappend(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, UINT32_MAX);
+    struct json_call call = begin(eval, EVENT_JSON_ARRAPPEND, 2, UINT32_MAX);
     parse_elements(&call, 3);
     update_arrays(&call, append);
 }
 
 void cmd_json_arrinsert(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, UINT32_MAX);
+    struct json_call call = begin(eval, EVENT_JSON_ARRINSERT, 2, UINT32_MAX);
     call.begin = cmd_json_integer(&call, 3, 0);
     parse_elements(&call, 4);
     update_arrays(&call, insert);
@@ -372,6 +383,7 @@ static void pop(struct json_call *call, struct slice array)
     const int64_t count = (int64_t)document_count(context, array);
     struct document_iterator elements = document_iterate(array);
     if (count == 0) {
+        call->always_notifies = jsonpath_is_legacy(call->path);
         resp_put_null(call->eval->out, call->eval->protocol);
         return;
     }
@@ -383,7 +395,7 @@ static void pop(struct json_call *call, struct slice array)
 
 void cmd_json_arrpop(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, 4);
+    struct json_call call = begin(eval, EVENT_JSON_ARRPOP, 2, 4);
     call.begin = cmd_json_integer(&call, 3, -1);
     update_arrays(&call, pop);
 }
@@ -396,6 +408,7 @@ static void trim(struct json_call *call, struct slice array)
     const int64_t last = cmd_json_clamp(call->end, count);
     const int64_t kept = count > 0 && first <= last ? last - first + 1 : 0;
     struct document_iterator elements = document_iterate(array);
+    call->always_notifies = true;
     cmd_json_splice(call, document_take(context, &elements, (uint64_t)first), slice_text(""));
     (void)document_take(context, &elements, (uint64_t)kept); /* They stay. */
     cmd_json_splice(call, document_take(context, &elements, UINT64_MAX), slice_text(""));
@@ -404,7 +417,7 @@ static void trim(struct json_call *call, struct slice array)
 
 void cmd_json_arrtrim(struct eval *eval)
 {
-    struct json_call call = cmd_json_begin(eval, 2, 5);
+    struct json_call call = begin(eval, EVENT_JSON_ARRTRIM, 2, 5);
     call.begin = cmd_json_integer(&call, 3, 0);
     call.end = cmd_json_integer(&call, 4, 0);
     update_arrays(&call, trim);

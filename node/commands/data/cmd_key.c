@@ -51,7 +51,9 @@ void cmd_delex(struct eval *eval)
             eval_error(eval, "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
             return;
         }
-        if (!key_type_is_string(eval_peek(eval, eval->args[1]).type)) {
+        const struct item item = eval_peek(eval, eval->args[1]);
+        eval_note_source(eval, eval->args[1], item.exists);
+        if (!key_type_is_string(item.type)) {
             eval_error(eval, "ERR Key should be of string type if conditions are specified");
             return;
         }
@@ -100,12 +102,13 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     const uint8_t own = eval->database;
     if (!eval_value(eval, from, &value)) task_abort(eval);
     eval->database = target->database;
-    const bool is_put = eval_put_copy(eval, target->key, value, from->expiry_ms, to);
+    const bool is_put = eval_put_copy(eval, target->key, value, from->expiry_ms, to,
+                                      target->to_event);
     eval->database = own;
     if (!is_put) task_abort(eval);
     if (target->from_event == EVENT_NONE) return;
     pins_move(eval, eval->args[1], from->expiry_ms, target->database, target->key);
-    eval_delete(eval, eval->args[1], from);
+    eval_delete_as(eval, eval->args[1], from, target->from_event);
 }
 
 static enum transfer transfer_json(struct eval *eval, uint64_t expiry_ms,
@@ -113,8 +116,8 @@ static enum transfer transfer_json(struct eval *eval, uint64_t expiry_ms,
 {
     struct slice text;
     if (!json_key_get(eval, eval->args[1], &text)) return TRANSFER_NO_SOURCE;
-    json_key_replace(eval, target->database, target->key, text, expiry_ms);
-    if (target->from_event != EVENT_NONE) json_key_delete(eval, eval->args[1]);
+    json_key_replace(eval, target->database, target->key, text, expiry_ms, target->to_event);
+    if (target->from_event != EVENT_NONE) json_key_delete(eval, eval->args[1], target->from_event);
     return TRANSFER_DONE;
 }
 
@@ -223,7 +226,7 @@ void cmd_copy(struct eval *eval)
     if (target.database == eval->database && slice_equal(eval->args[1], target.key))
         task_fail(eval, SAME_TEXT);
     const enum transfer result = transfer(eval, &target);
-    eval_note_read(eval, result != TRANSFER_NO_SOURCE);
+    eval_note_read(eval, eval->args[1], result != TRANSFER_NO_SOURCE);
     resp_put_int(eval->out, result == TRANSFER_DONE);
 }
 

@@ -55,11 +55,10 @@ static struct options read_options(struct eval *eval)
     return options;
 }
 
+/* NULL for another type. */
 static struct string_key *open_string(struct eval *eval, struct slice key)
 {
-    if (!key_type_is_string(collection_type(eval, key)))
-        task_fail(eval, "ERR The specified keys must contain string values");
-    return string_key_open(eval, key);
+    return key_type_is_string(collection_type(eval, key)) ? string_key_open(eval, key) : NULL;
 }
 
 /* Nothing of @string matters if the @other one is empty. */
@@ -175,6 +174,8 @@ void cmd_lcs(struct eval *eval)
     struct table table = {0};
     struct string_key *a = open_string(eval, eval->args[1]);
     struct string_key *b = open_string(eval, eval->args[2]);
+    if (a == NULL || b == NULL)
+        task_fail(eval, "ERR The specified keys must contain string values");
     const struct options options = read_options(eval);
     if (string_key_size(a) * string_key_size(b) > CELLS_MAX) {
         eval_errorf(

@@ -1,6 +1,7 @@
 /* cmd_list.c - list commands. The pop commands are in cmd_pop.c. */
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_pop.h"
+#include "node/engine/notices.h"
 #include "node/types/collection_search.h"
 
 static struct collection *open_list(struct eval *eval)
@@ -111,6 +112,8 @@ void cmd_ltrim(struct eval *eval)
 {
     const struct range range = open_range(eval);
     collection_event(range.list, EVENT_LTRIM);
+    if (range.count > 0 && range.count == collection_count(range.list))
+        notices_add(eval, eval->args[1], EVENT_LTRIM);
     collection_keep_range(range.list, range.rank, range.count);
     eval_ok(eval);
 }

@@ -125,7 +125,7 @@ void cmd_kv_lock(struct eval *eval)
         return;
     }
     if (!pins_admit(eval, eval->args[1]) || !take_token(eval, 1, &token)) return;
-    eval_put(eval, eval->args[1], owner, expiry_ms, &item);
+    eval_put_as(eval, eval->args[1], owner, expiry_ms, &item, EVENT_SET_EXPIRE);
     pins_put(eval, eval->args[1], expiry_ms);
     resp_put_int(eval->out, token);
 }

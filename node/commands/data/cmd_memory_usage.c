@@ -155,7 +155,7 @@ void cmd_memory_usage(struct eval *eval)
     uint64_t size = 0;
     uint64_t total = 0;
     if (!read_samples(eval, &estimate)) return;
-    struct item item = eval_find(eval, key);
+    struct item item = eval_peek(eval, key);
     if (!item.exists) {
         resp_put_null(eval->out, eval->protocol);
         return;

@@ -75,11 +75,12 @@ void cmd_msetex(struct eval *eval)
         return;
     const bool holds = condition_holds(eval, &call);
     const bool is_past = eval_is_past(eval, call.expiry_ms);
+    const enum metadata_event event = call.expiry_ms != 0 ? EVENT_EXPIRE_SET : EVENT_NONE;
     for (uint32_t at = FIRST_KEY; holds && at < call.end; at += 2) {
         const struct slice key = eval->args[at];
         const struct item item = eval_find(eval, key);
         const uint64_t expiry_ms = call.keeps_ttl ? item.expiry_ms : call.expiry_ms;
-        if (!is_past) eval_put(eval, key, eval->args[at + 1], expiry_ms, &item);
+        if (!is_past) eval_put_as(eval, key, eval->args[at + 1], expiry_ms, &item, event);
         if (is_past && item.exists) eval_delete(eval, key, &item);
     }
     resp_put_int(eval->out, holds);

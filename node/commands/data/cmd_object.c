@@ -70,7 +70,9 @@ static void put_usage(struct eval *eval, const struct item *item, bool wants_cou
 void cmd_object(struct eval *eval)
 {
     const struct slice sub = eval->args[1];
-    struct item item = eval_find(eval, eval->args[2]);
+    struct item item = eval_peek(eval, eval->args[2]);
+    eval->hits += item.exists;
+    eval->misses += !item.exists; /* Redis counts this miss, but sends no `keymiss`. */
     if (!item.exists) {
         resp_put_null(eval->out, eval->protocol);
     } else if (slice_equal_fold(sub, "encoding")) {

@@ -125,8 +125,11 @@ FLATTEN void cmd_set(struct eval *eval)
         if (item.exists) eval_delete(eval, eval->args[1], &item);
         return;
     }
-    eval_put(eval, eval->args[1], eval->args[2],
-             options.keep_ttl ? item.expiry_ms : options.expiry_ms, &item);
+    if (options.expiry_ms != 0) {
+        eval_put_as(eval, eval->args[1], eval->args[2], options.expiry_ms, &item, EVENT_SET_EXPIRE);
+    } else {
+        eval_put(eval, eval->args[1], eval->args[2], options.keep_ttl ? item.expiry_ms : 0, &item);
+    }
 }
 
 static void set_for(struct eval *eval, enum expiry_kind kind)
@@ -135,7 +138,7 @@ static void set_for(struct eval *eval, enum expiry_kind kind)
     if (!set_expiry(eval, &options)) return;
     if (!eval_value_fits(eval, eval->args[3].size)) return;
     const struct item item = eval_find(eval, eval->args[1]);
-    eval_put(eval, eval->args[1], eval->args[3], options.expiry_ms, &item);
+    eval_put_as(eval, eval->args[1], eval->args[3], options.expiry_ms, &item, EVENT_SET_EXPIRE);
     eval_ok(eval);
 }
 

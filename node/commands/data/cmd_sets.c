@@ -136,7 +136,8 @@ struct combination {
 static struct combination open_sets(struct eval *eval, uint32_t first, uint32_t count)
 {
     struct collection **sets = task_alloc(eval, count * sizeof *sets);
-    for (uint32_t i = 0; i < count; i++) sets[i] = open_set(eval, first + i);
+    for (uint32_t i = 0; i < count; i++)
+        sets[i] = collection_open_source(eval, eval->args[first + i], KEY_SET);
     return (struct combination){.eval = eval, .sets = sets, .set_count = count};
 }
 

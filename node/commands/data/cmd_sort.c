@@ -147,11 +147,14 @@ static bool look_up(const struct sort *sort, const struct pattern *pattern, stru
     const struct item item = eval_peek(eval, key);
     if (!item.exists ||
         key_type_visible(item.type) != (pattern->field.size > 0 ? KEY_HASH : KEY_STRING)) {
-        if ((eval->command->flags & CMD_WRITE) == 0) eval_note_read(eval, item.exists);
+        eval_note_read(eval, key, item.exists);
         return false;
     }
-    if (key_type_is_string(item.type)) return task_string(eval, key, value);
-    struct collection *hash = collection_open(eval, task_copy(eval, key), KEY_HASH);
+    if (key_type_is_string(item.type)) {
+        eval_note_source(eval, key, true);
+        return task_string(eval, key, value);
+    }
+    struct collection *hash = collection_open_source(eval, task_copy(eval, key), KEY_HASH);
     if (!collection_get(hash, pattern->field, &field)) return false;
     *value = task_copy(eval, field.value);
     return true;
@@ -259,7 +262,7 @@ void cmd_sort(struct eval *eval)
 
     const struct item item = eval_peek(eval, eval->args[1]);
     const enum key_type type = item.type == KEY_SET || item.type == KEY_ZSET ? item.type : KEY_LIST;
-    struct collection *source = collection_open(eval, eval->args[1], type);
+    struct collection *source = collection_open_source(eval, eval->args[1], type);
     const struct window window = window_of(&sort, collection_count(source));
     const struct row *rows = sorted_rows(&sort, source, type, window);
 

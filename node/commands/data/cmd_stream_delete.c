@@ -112,6 +112,7 @@ void cmd_xdelex(struct eval *eval)
 void cmd_xackdel(struct eval *eval)
 {
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    eval_note_source(eval, eval->args[1], stream_entries_exist(&stream));
     const struct request request = read_request(eval, 3);
     struct group group;
     if (stream_groups_find(&stream, eval->args[2], &group)) {

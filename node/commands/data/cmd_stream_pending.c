@@ -23,6 +23,7 @@ void cmd_xack(struct eval *eval)
     struct pending pending;
     int64_t count = 0;
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    eval_note_source(eval, eval->args[1], stream_entries_exist(&stream));
     if (stream_groups_find(&stream, eval->args[2], &group)) {
         const struct stream_id *ids = cmd_stream_ids(eval, 3, eval->count - 3);
         for (uint32_t i = 0; i < eval->count - 3; i++) {
@@ -313,6 +314,7 @@ static struct stream_id read_claim_options(struct claim *claim, uint32_t at)
 void cmd_xclaim(struct eval *eval)
 {
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    eval_note_source(eval, eval->args[1], stream_entries_exist(&stream));
     const struct group group = group_of(&stream);
     struct claim claim = claim_of(eval, "ERR Invalid min-idle-time argument for XCLAIM");
     struct stream_id *ids = task_alloc(eval, (eval->count - 5) * sizeof *ids);
@@ -369,6 +371,7 @@ void cmd_xautoclaim(struct eval *eval)
     uint64_t left = read_autoclaim_options(&claim);
     uint64_t attempts = left * AUTOCLAIM_ATTEMPTS;
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    eval_note_source(eval, eval->args[1], stream_entries_exist(&stream));
     struct buf *deleted = task_buf(eval);
     struct pending pending;
     claim.group = group_of(&stream);

@@ -1,6 +1,7 @@
 /* cmd_stream_read.c - XREAD and XREADGROUP: blocking and non-blocking reads of new stream entries. */
 #include "node/commands/data/cmd_stream.h"
 #include "node/engine/blocking.h"
+#include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_manager.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
@@ -123,6 +124,7 @@ static void open_source(const struct read *read, uint32_t i)
         task_abort(eval);
     }
     source->stream = stream_entries_open(eval, read->keys[i]);
+    eval_note_source(eval, read->keys[i], stream_entries_exist(&source->stream));
     if (read->is_grouped && !stream_groups_find(&source->stream, read->group, &source->group)) {
         eval_errorf(eval,
                     "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP "
@@ -343,6 +345,9 @@ static bool serve_history(const struct read *read, uint32_t i)
 static bool serve(const struct read *read, uint32_t i)
 {
     struct source *source = &read->sources[i];
+    /* Redis looks each key up a second time here. A plan across shards has only made the first lookup. */
+    if (read->eval->write_set != NULL) read->eval->write_set->is_probing = false;
+    eval_note_read(read->eval, read->keys[i], stream_entries_exist(&source->stream));
     if (!read->is_grouped) return serve_plain(read, i);
     /* A stream may be named twice. */
     if (i > 0) CHECK(stream_groups_find(&source->stream, read->group, &source->group));

@@ -19,7 +19,7 @@
 FLATTEN bool cmd_reply_value(struct eval *eval, struct item *item)
 {
     struct slice value;
-    if ((eval->command->flags & CMD_WRITE) != 0) eval_note_read(eval, item->exists);
+    eval_note_source(eval, eval->args[1], item->exists);
     if (!item->exists) {
         resp_put_null(eval->out, eval->protocol);
         return true;
@@ -110,6 +110,7 @@ static NOINLINE void mget_in_groups(struct eval *eval, uint64_t begin, uint64_t 
         const uint64_t size = eval->out->size;
         const uint32_t hits = eval->hits;
         const uint32_t misses = eval->misses;
+        const uint32_t notice_size = eval->notice_size;
         for (uint32_t at = first; at < end && eval_wants_more(eval); at++) {
             const uint64_t read_count = store_read_count(eval->shard->store);
             if (!add_key(eval, at, begin, limit)) return;
@@ -126,6 +127,7 @@ static NOINLINE void mget_in_groups(struct eval *eval, uint64_t begin, uint64_t 
         eval->out->size = size;
         eval->hits = hits;
         eval->misses = misses;
+        eval->notice_size = notice_size;
         write_set_await_values(eval);
     }
 }
@@ -192,13 +194,13 @@ void cmd_getrange(struct eval *eval)
 
 /* Replies with the new size. */
 static void overwrite(struct eval *eval, struct string_key *string, uint64_t offset,
-                      struct slice bytes)
+                      struct slice bytes, enum metadata_event event)
 {
     /* Neither is above 2^63, so the sum does not wrap. */
     if (!eval_value_fits(eval, bytes.size) || !eval_string_fits(eval, offset + bytes.size)) return;
     string_key_grow(string, offset + bytes.size);
     string_key_write(string, offset, bytes);
-    string_key_commit(string);
+    string_key_commit(string, event);
     resp_put_int(eval->out, (int64_t)string_key_size(string));
 }
 
@@ -210,14 +212,15 @@ void cmd_setrange(struct eval *eval)
     if (eval->args[3].size == 0) {
         cmd_strlen(eval);
     } else {
-        overwrite(eval, string_key_open(eval, eval->args[1]), (uint64_t)start, eval->args[3]);
+        overwrite(eval, string_key_open(eval, eval->args[1]), (uint64_t)start, eval->args[3],
+                  EVENT_SETRANGE);
     }
 }
 
 void cmd_append(struct eval *eval)
 {
     struct string_key *string = string_key_open(eval, eval->args[1]);
-    overwrite(eval, string, string_key_size(string), eval->args[2]);
+    overwrite(eval, string, string_key_size(string), eval->args[2], EVENT_APPEND);
 }
 
 /* ---- conditions --------------------------------------------------------------------------------------- */

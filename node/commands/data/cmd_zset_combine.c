@@ -46,9 +46,10 @@ struct combination {
 static struct source open_source(struct eval *eval, struct slice key)
 {
     const bool is_set = collection_type(eval, key) == KEY_SET;
-    return (struct source){.collection = collection_open(eval, key, is_set ? KEY_SET : KEY_ZSET),
-                           .is_set = is_set,
-                           .weight = 1};
+    return (struct source){
+        .collection = collection_open_source(eval, key, is_set ? KEY_SET : KEY_ZSET),
+        .is_set = is_set,
+        .weight = 1};
 }
 
 /* This and read_option() return the number of arguments consumed. */

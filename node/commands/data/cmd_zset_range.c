@@ -80,7 +80,7 @@ static struct selection select_members(struct eval *eval, struct request *reques
     const uint32_t key_at = request->stores ? 2 : 1;
     read_options(eval, key_at + 3, request);
     const struct zrange range = read_range(eval, key_at + 1, request);
-    struct collection *zset = collection_open(eval, eval->args[key_at], KEY_ZSET);
+    struct collection *zset = collection_open_source(eval, eval->args[key_at], KEY_ZSET);
     const struct zrange_ranks ranks = zrange_find(zset, &range);
 
     const uint64_t skipped = at_most(request->offset, ranks.count);

@@ -36,6 +36,7 @@ static void job_function(struct eval *eval)
     /* These lock keys first, and then call job_prepare() themselves. */
     if (eval->command->kind != COMMAND_SCRIPT && !is_synchronized) job_prepare(eval->job);
     eval->job->function(eval);
+    if (eval->notice_size != 0) notices_finish(eval);
 }
 
 static void job_main(void *argument)
@@ -130,6 +131,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
     init_owner(job);
     job_isolation_open(job);
     job->eval.waits = false;
+    job->eval.notice_size = 0;
     job->eval.is_applied = false; /* Effects in flight get applied while the job pauses. */
     job->eval.task = &job->task;
     job->eval.job = job;
@@ -192,6 +194,7 @@ void job_drop(struct job *job)
     /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
+    buf_close(&job->notices);
     CHECK(job->write_set == NULL); /* The cleanup function has returned its memory. */
     if (is_coordinator(job)) {
         CHECK(shard->distributed.coordinator_count > 0);

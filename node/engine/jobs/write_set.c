@@ -19,7 +19,7 @@
 STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
              "a command begins in a batch that is not full, and is bounded");
 
-static void swap_batches(struct write_set *write_set)
+void write_set_swap_batches(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
     const struct batches batches = shard->batches;
@@ -47,9 +47,9 @@ void write_set_open(struct write_set *write_set, struct eval *job)
         shard->jobs.untouched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
     write_set->arena = (struct arena){.room = (uint8_t *)write_set->room,
                                       .room_size = sizeof write_set->room};
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     batches_init_private(&shard->batches, &write_set->arena, shard->jobs.untouched);
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
 }
 
 void write_set_close(struct write_set *write_set)
@@ -61,10 +61,10 @@ void write_set_close(struct write_set *write_set)
     CHECK(shard->jobs.write_set_size >= write_set->memory_size);
 
     if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     order_discard(shard);
     batches_close(&shard->batches);
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     arena_close(&write_set->arena, &shard->jobs.to_free);
 
     if (write_set->holds_promise)
@@ -98,7 +98,7 @@ void write_set_enter(struct write_set *write_set)
     shard->work.work_left = write_set->job->task->units;
     shard->work.value_left = shard_value_size_max(shard);
     write_set->is_stale = false;
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
 }
 
 void write_set_leave(struct write_set *write_set)
@@ -106,7 +106,7 @@ void write_set_leave(struct write_set *write_set)
     struct shard *shard = write_set->job->shard;
     const uint64_t max = shard_value_size_max(shard);
     const uint64_t read_size = shard->work.value_left < max ? max - shard->work.value_left : 0;
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     work_charge_units(&shard->work,
                       read_size / WORK_VALUE_BYTES_PER_COMMAND * WORK_UNITS_PER_COMMAND);
     write_set->job->task->units = shard->work.work_left;
@@ -128,6 +128,7 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     const bool is_done = part->overflows || (is_valid(write_set) && !part->waits);
     if (!is_done || (write_set->missing != NULL && write_set->missing->size > 0))
         eval_rollback(part, &mark);
+    if (is_done && part->notice_size != 0) notices_finish(part);
     if (!part->wrote) write_set->growth = growth;
     if (is_done) batches_prune(&shard->batches, &mark.batches);
     write_set_leave(write_set);
@@ -177,6 +178,7 @@ void write_set_call(struct eval *eval, void (*function)(struct eval *eval))
     for (;;) {
         write_set_set_time(write_set, eval);
         function(eval);
+        if (!eval->waits && eval->notice_size != 0) notices_finish(eval);
         if (!eval->waits) return;
         CHECK(!eval->wrote); /* It reads its own values before its first part. */
         eval->session->head.applied_batch = 0;
@@ -232,9 +234,9 @@ void write_set_pause(struct eval *part, enum wait_reason reason)
     /* The data that the part read may change. */
     if (!is_valid(write_set)) task_exit(part, TASK_WAITS);
     write_set->part = part->task;
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     job_pause(write_set->job->job, reason);
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     write_set->part = NULL;
     part->shard->work.value_left = shard_value_size_max(part->shard);
     write_set_set_time(write_set, part);
@@ -317,9 +319,9 @@ void write_set_lock_key(struct eval *part, struct slice key)
     if (part->is_sliced) write_set_work(part, KEY_UNITS + key.size / WORK_BYTES_PER_UNIT);
     if (batches_find(&part->shard->batches, space, key).is_in_flight) return;
     for (;;) {
-        swap_batches(write_set);
+        write_set_swap_batches(write_set);
         lock_key(part, space_database(space), key);
-        swap_batches(write_set);
+        write_set_swap_batches(write_set);
         if (!part->is_sliced || is_valid(write_set)) return;
         write_set_leave(write_set);
         await_retry(write_set);
@@ -366,9 +368,9 @@ static void lock_database(const struct eval *part)
 void write_set_lock_database(const struct eval *part)
 {
     if ((part->write_set->observed & 1u << part->database) != 0) return;
-    swap_batches(part->write_set);
+    write_set_swap_batches(part->write_set);
     lock_database(part);
-    swap_batches(part->write_set);
+    write_set_swap_batches(part->write_set);
 }
 
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info)
@@ -376,9 +378,9 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     struct write_set *write_set = part->write_set;
     struct eval look = shared_eval(part);
     if (!is_valid(write_set)) return; /* It has no lock on the database, and runs again. */
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     eval_note_expired(&look, info);
-    swap_batches(write_set);
+    write_set_swap_batches(write_set);
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 

@@ -60,6 +60,7 @@ struct write_set {
      * committed. A part that needs a key which is neither owned nor imported is rolled back. */
     bool has_fetched;
     bool is_copying;         /* The running command makes or restores a cross-shard copy. */
+    bool is_probing;         /* The running command is a plan's check, and not the client's read. */
     bool copies_lock;        /* The running operation exports or receives a lock (pins.h). */
     uint32_t import_ordinal; /* The copies before this effect are out of date. */
     struct buf *missing;     /* Gets those keys: u8 database as clients name it, sized key. */
@@ -80,6 +81,8 @@ void write_set_run(struct eval *part, void (*function)(struct eval *part));
 
 void write_set_enter(struct write_set *write_set);
 void write_set_leave(struct write_set *write_set);
+/* Only exchanges its batches with those of the shard. Call again to undo that. */
+void write_set_swap_batches(struct write_set *write_set);
 /* Evaluates the outer command @eval with @function, again while it sets eval.waits. The write set is entered. */
 void write_set_call(struct eval *eval, void (*function)(struct eval *eval));
 /* Charges @units to the outer or sliced command @eval, and may pause. The write set is entered. */

@@ -119,6 +119,7 @@ void shard_close(struct shard *shard)
         fetches_close(&shard->fetches);
     }
     touches_close(&shard->touches);
+    notices_close(&shard->notices);
     if (shard->ownership != NULL) ownership_close(shard);
     script_destroy(shard->machine);
     shard->machine = NULL;
@@ -429,6 +430,7 @@ static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
         return false;
     }
     if (is_admitted) core->outcome |= OUTCOME_RAN;
+    if (eval->notice_size != 0) notices_finish(eval);
     core->stats.keyspace_hits += eval->hits;
     core->stats.keyspace_misses += eval->misses;
     return true;

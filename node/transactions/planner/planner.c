@@ -141,6 +141,8 @@ void planner_send(struct planner *planner, uint64_t shard, struct operation oper
         put_u64(limit, coordinator_is_serial(&planner->coordinator) ? reply_room(planner)
                                                                     : planner->result_size_max);
         operation.data = slice_of(limit, sizeof limit);
+        if (planner->is_probing || (planner->part->command->flags & CMD_WRITE) != 0)
+            operation.flags |= OPERATION_PROBE;
     }
     send_as_it_is(planner, shard, operation);
 }

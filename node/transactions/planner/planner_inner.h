@@ -32,6 +32,7 @@ struct planner {
     uint64_t locked_since_ms;  /* When it began to lock a database in all shards; 0: it has not. */
     bool is_contended;         /* One of those has reported OPERATION_CONTENDED. */
     bool locks_for_read;       /* It locks a database until its snapshots are open. */
+    bool is_probing;           /* Its calls get OPERATION_PROBE, as do those for any write. */
     uint64_t result_size_max;  /* Of a call, unless it is serial; or OPERATION_REPLY_SHARE. */
     /* The current part. */
     struct eval *part;

@@ -4,6 +4,7 @@
  * participants have noted it by that time, so no wakeup is lost. */
 #include "node/commands/data/cmd_pop.h"
 #include "node/commands/manual.h"
+#include "node/engine/notices.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "node/transactions/twopc/operation_run.h"
 #include "storage/format/stream.h"
@@ -15,8 +16,10 @@ static bool may_block(const struct planner *planner)
 
 static void call_and_note_waiter(struct planner *planner, uint64_t shard, bool waits)
 {
+    /* check_streams() has sent the `keymiss` of a first lookup. */
+    const uint8_t probe = planner->part->command->plan == PLAN_XREAD ? OPERATION_PROBE : 0;
     planner_send(planner, shard,
-                 (struct operation){.flags = waits ? OPERATION_WAITS : 0,
+                 (struct operation){.flags = (uint8_t)(probe | (waits ? OPERATION_WAITS : 0)),
                                     .database = planner->part->selected});
 }
 
@@ -180,20 +183,26 @@ static void add_stream(struct planner *planner, uint32_t i, struct slice id)
     planner_add_args(planner, &id, 1);
 }
 
+static void request_start(struct planner *planner, uint32_t i)
+{
+    add_stream(planner, i, id_of(planner, i));
+    planner_send(
+        planner, planner->keys[i].shard,
+        (struct operation){.kind = OPERATION_STREAM_START, .database = planner->part->selected});
+}
+
 /* Finds any error before a group is changed, and puts the start ids into planner.data. Ids that the command keeps
  * while it blocks must not come from a deposed leader. False after an error reply. */
 static bool check_streams(struct planner *planner, bool keeps_ids)
 {
     const uint64_t confirming = keeps_ids ? planner->shards & ~TWOPC_BIT(planner->job->shard->id)
                                           : 0;
+    /* No key after the first error may send `keymiss`. */
+    const bool is_serial = notices_are_enabled(planner->part, EVENT_KEYMISS);
     struct slice reply;
+    for (uint32_t i = 0; i < planner->key_count && !is_serial; i++) request_start(planner, i);
     for (uint32_t i = 0; i < planner->key_count; i++) {
-        add_stream(planner, i, id_of(planner, i));
-        planner_send(planner, planner->keys[i].shard,
-                     (struct operation){.kind = OPERATION_STREAM_START,
-                                        .database = planner->part->selected});
-    }
-    for (uint32_t i = 0; i < planner->key_count; i++) {
+        if (is_serial) request_start(planner, i);
         if (!planner_take(planner, planner->keys[i].shard, &reply)) return false;
         struct reader reader = reader_of(reply);
         const struct slice id = reply_read_string(&reader, RESP_BULK);
@@ -249,7 +258,9 @@ void planner_xread(struct planner *planner)
         request.marks = blocking_marks(part);
     for (uint32_t i = 0; i < planner->key_count && waits && request.marks.size == 0; i++)
         needs_marks |= is_last_id(id_of(planner, i));
-    if ((request.group != NULL || needs_marks) && !check_streams(planner, needs_marks)) return;
+    const bool checks = request.group != NULL || needs_marks ||
+                        notices_are_enabled(part, EVENT_KEYMISS);
+    if (checks && !check_streams(planner, needs_marks)) return;
     if (needs_marks) request.marks = buf_slice(&planner->data);
     if (read_streams(planner, request.marks, waits)) return;
     if (waits && part->wrote && !blocking_is_queued(part) &&

@@ -89,7 +89,9 @@ static void open_under_database_lock(struct planner *planner)
 
 static void open_under_key_locks(struct planner *planner)
 {
+    planner->is_probing = true;
     planner_call_owners(planner, "exists");
+    planner->is_probing = false;
     /* An error may have left a key unlocked. A shard without a snapshot executes under its locks. */
     if (receive_integers(planner)) (void)replace_locks(planner);
 }

@@ -227,6 +227,8 @@ static void call(struct run *run)
 {
     char text[192];
     struct eval *part = begin_part(run, run->operation->args, run->operation->count);
+    run->write_set->is_probing = (part->command->flags & CMD_WRITE) == 0 &&
+                                 (run->operation->flags & OPERATION_PROBE) != 0;
     if (cmd_parts_unfit(part->command, part->args, part->count, text, sizeof text) != NULL) {
         eval_syntax_error(part); /* A count of keys had taken the other arguments for keys. */
     } else if (run->operation->kind == OPERATION_STREAM_START) {
@@ -238,6 +240,7 @@ static void call(struct run *run)
         part->is_applied = part->command->query == QUERY_RANGE;
         eval_job_run_local(part);
     }
+    run->write_set->is_probing = false;
 }
 
 /* A reply exists twice while it is built: as values and in its buffer. */

@@ -160,11 +160,13 @@ static bool execute_part(struct eval *eval, const struct cmd_part *part, struct 
 
     uint8_t *header = results->data + begin;
     put_u32(header, eval->hits);
+    /* The round may be repeated, and would send `keymiss` each time. */
+    if (eval->misses > 0 && notices_are_enabled(eval, EVENT_KEYMISS)) eval->overflows = true;
     put_u32(header + 4, eval->misses);
     put_u64(header + 8, commandstats_timer_read(eval->core, eval->session, timer));
     put_u32(header + 16, (uint32_t)(results->size - begin - RESULT_HEADER_SIZE));
     eval->hits = eval->misses = 0;
-    return is_done;
+    return is_done && !eval->overflows;
 }
 
 /* Declines commands that need a job or flow control. */

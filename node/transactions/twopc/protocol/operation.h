@@ -59,8 +59,10 @@ enum operation_flag {
     OPERATION_WAITS = 4,      /* The client may block on the first key of the call. */
     OPERATION_RESTRICTED = 8, /* Its user may not read all keys. */
     OPERATION_WROTE = 16,     /* Of a result. */
-    OPERATION_REMOVES = 32,   /* Of a result and of PREPARE: as growth.removes. */
-    OPERATION_DRAINS = 64,    /* Of PREPARE: as growth.drains_full. */
+    /* Of a CALL: a read is only a step of the plan, and sends no `keymiss`. Since 0.6. */
+    OPERATION_PROBE = 16,
+    OPERATION_REMOVES = 32, /* Of a result and of PREPARE: as growth.removes. */
+    OPERATION_DRAINS = 64,  /* Of PREPARE: as growth.drains_full. */
     /* Of the result of EXPORT, and of the RESTORE or CALL_WITH that moves the key: it is a lock. Since 0.6. */
     OPERATION_PINNED = 64,
     /* No write is expected to follow, so its reads may share their locks. Release 0.4 neither sets nor reads this. */
