@@ -1,20 +1,17 @@
 #include "node/server/host/host_hash.h"
 
 #include <sodium.h>
-#include <sys/resource.h>
 
+#include "node/server/host/host_priority.h"
 #include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
-
-#define NICE_INCREMENT 10
 
 STATIC_CHECK(PASSWORD_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium fixes the salt size");
 
 static void work(void *argument)
 {
     struct host_hash *pool = argument;
-    /* Best effort: on Linux this lowers only this thread's priority, so authenticated clients go first. */
-    (void)setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE_INCREMENT);
+    host_priority_lower_cpu(); /* Authenticated clients go first. */
     uv_mutex_lock(&pool->mutex);
     for (;;) {
         while (pool->first == NULL && !pool->is_stopping) uv_cond_wait(&pool->work, &pool->mutex);
@@ -49,6 +46,7 @@ static void on_computed(uv_async_t *async)
 void host_hash_start(struct host_hash *pool, uv_loop_t *loop)
 {
     *pool = (struct host_hash){.thread_count = 0};
+    host_priority_probe();
     CHECK(sodium_init() >= 0);
     CHECK(uv_mutex_init(&pool->mutex) == 0);
     CHECK(uv_cond_init(&pool->work) == 0);

@@ -2,9 +2,9 @@
 
 #include <errno.h>
 #include <sys/eventfd.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "node/server/host/host_priority.h"
 #include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
 #include "storage/base/list.h"
@@ -38,15 +38,6 @@ static void sleep_on(sem_t *semaphore)
 }
 
 /* ---- lane threads --------------------------------------------------------------------------------------- */
-
-/* Gives the bulk lane's thread the lowest I/O priority, where the I/O scheduler supports priorities. */
-static void lower_io_priority(void)
-{
-    const int lowest_best_effort = 2 << 13 | 7; /* IOPRIO_CLASS_BE, lowest level */
-    const int this_thread = 1;                  /* IOPRIO_WHO_PROCESS, which means a thread */
-    /* Best effort: the lane's users also limit their own rate. */
-    (void)syscall(SYS_ioprio_set, this_thread, 0, lowest_best_effort);
-}
 
 static void lane_complete(struct host_lane *lane, struct disk_op *op, uint64_t now_us)
 {
@@ -85,7 +76,7 @@ static void lane_main(void *argument)
     struct host_lane *lane = argument;
     const enum disk_lane which = (enum disk_lane)(lane - lane->owner->list);
     host_scheduler_adopt_thread(which);
-    if (which == DISK_LANE_BULK) lower_io_priority();
+    if (which == DISK_LANE_BULK) host_priority_lower_io();
     for (;;) {
         sleep_on(&lane->work);
         (void)pthread_mutex_lock(&lane->mutex);
@@ -198,6 +189,7 @@ static void on_wakeup(uv_poll_t *poll, int status, int events)
 bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop,
                       enum err (*run)(void *context, struct disk_op *op), void *context)
 {
+    host_priority_probe();
     *lanes = (struct host_lanes){.run = run, .context = context, .reader = {execute_read}};
     lanes->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (lanes->wakeup < 0) return false;
