@@ -90,7 +90,7 @@ static const char *read_settings(const struct ctl_args *args, struct budget *bud
     if (policy.data != NULL &&
         !budget_parse_policy(slice_of(policy.data, policy.size), &budget->policy))
         return "--policy takes noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
-               "volatile-lfu, volatile-random, volatile-ttl or default";
+               "volatile-lfu, volatile-random, volatile-ttl, allkeys-lrm, volatile-lrm or default";
     return NULL;
 }
 

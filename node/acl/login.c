@@ -169,7 +169,8 @@ bool login_resolve(struct core *core, struct session *session)
     if (login->own != NULL) user = login->own;
     if (login->way == LOGIN_SYSTEM) user = core->users->open;
     const bool is_same = user != NULL && user->created_version == login->created_version &&
-                         (!login->is_chosen || user->is_configured == login->is_configured);
+                         (!login->is_chosen || user->is_configured == login->is_configured ||
+                          core->users->is_single);
     if (is_same) verify_claim(login, user);
     const bool is_authenticated = is_same && user->is_on &&
                                   (login->way != LOGIN_NOPASS ||

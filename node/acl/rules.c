@@ -276,9 +276,11 @@ static const char *apply_to_selector(struct builder *builder, struct user_select
     return NULL;
 }
 
-static void add_selector(struct user *user)
+static void add_selector(const struct builder *builder)
 {
-    buf_text(&user->selectors[user->selector_count++].command_rules, "-@all ");
+    struct user_selector *selector = &builder->user->selectors[builder->user->selector_count++];
+    buf_text(&selector->command_rules, "-@all ");
+    if (builder->words->grants_channels) buf_text(&selector->channel_rules, "&* ");
 }
 
 static void truncate_selectors(struct user *user, uint32_t count)
@@ -293,7 +295,7 @@ static const char *apply_in_parens(struct builder *builder, struct slice text)
     struct user *user = builder->user;
     if (!builder->is_in_parens) {
         if (user->selector_count == USER_SELECTORS_MAX) return "A user must not exceed 7 selectors";
-        add_selector(user);
+        add_selector(builder);
         text = skip_bytes(text, 1);
     }
     builder->is_in_parens = text.size == 0 || text.data[text.size - 1] != ')';
@@ -351,7 +353,7 @@ static const char *apply(struct builder *builder, struct slice rule)
         user->is_on = user->is_nopass = false;
         user->password_count = 0;
         truncate_selectors(user, 0);
-        add_selector(user);
+        add_selector(builder);
     } else if (!slice_equal_fold(rule, "sanitize-payload") &&
                !slice_equal_fold(rule, "skip-sanitize-payload")) {
         /* Redis writes these two flags to ACL files; they affect only its RESTORE. */
@@ -366,7 +368,7 @@ static bool begin(struct builder *builder, struct slice name, struct slice text)
     bool is_valid = true;
     builder->user = mem_zero(sizeof *builder->user);
     memcpy(builder->user->name, name.data, name.size);
-    add_selector(builder->user);
+    add_selector(builder);
     builder->is_lenient = true;
     for (struct slice rule; is_valid && rules_next(&text, &rule);)
         is_valid = apply(builder, rule) == NULL;

@@ -22,6 +22,7 @@ struct rules_commands {
         bool is_internal;    /* No rule grants it, not even +@all. */
     } list[USER_COMMANDS_MAX];
     uint32_t count;
+    bool grants_channels; /* A new user or selector may use all channels. */
     /* Returns whether @name is an unsupported Redis command. Rules may still name it. */
     bool (*missing)(struct slice name);
 };

@@ -10,6 +10,7 @@
 #define VERSION_KEY RESERVED_PREFIX "users"
 #define MAGIC 0x315352455355564bull /* "KVUSERS1" */
 #define SAVE_RETRY_MS 1000u
+#define DROPS_MAX 32u /* In one batch. */
 
 /* ---- tables ----------------------------------------------------------------------------------------------- */
 
@@ -80,7 +81,10 @@ struct user *users_find_replicated(const struct users *users, struct slice name)
 static struct user *find_any(const struct users *users, struct slice name)
 {
     struct user *user = find(&users->configured, name);
-    return user != NULL ? user : users_find_replicated(users, name);
+    if (user != NULL || !users->is_single)
+        return user != NULL ? user : users_find_replicated(users, name);
+    const bool is_default = slice_equal(name, slice_text(USER_DEFAULT));
+    return is_default && !users_are_unknown(users) ? users->open : NULL;
 }
 
 struct user *users_find(const struct users *users, struct slice name)
@@ -101,7 +105,7 @@ const struct user *users_next(const struct users *users, const char *name)
     const struct user *next = strcmp(name, USER_DEFAULT) < 0
                                   ? users_find(users, slice_text(USER_DEFAULT))
                                   : NULL;
-    for (uint32_t i = 0; i < 2; i++) {
+    for (uint32_t i = users->is_single ? 1 : 0; i < 2; i++) {
         const uint32_t at = lower_bound(tables[i], slice_of(name, strlen(name) + 1));
         if (at == tables[i]->count) continue;
         if (next == NULL || strcmp(tables[i]->list[at]->name, next->name) <= 0)
@@ -254,6 +258,7 @@ bool users_follow(struct users *users, struct shard *shard, bool is_current, uin
         load(users, keys);
         users->version = version;
         users->read = (struct head_read){0};
+        if (users->is_single) users_adopt_stored(users, &users->configured);
     }
     save(users, shard->disk, now_ms);
     return is_reloaded;
@@ -262,12 +267,13 @@ bool users_follow(struct users *users, struct shard *shard, bool is_current, uin
 bool users_have_capacity(const struct users *users, const struct user *before,
                          const struct user *after)
 {
+    const struct users_table *table = users->is_single ? &users->configured : &users->logged;
     uint64_t size = after->rules.size;
-    if (before == NULL && users->logged.count >= USERS_MAX) return false;
+    if (before == NULL && table->count >= USERS_MAX) return false;
     /* "off" is longer than "on". */
     if (before != NULL && size <= before->rules.size + 1) return true;
-    for (uint32_t i = 0; i < users->logged.count; i++) {
-        if (users->logged.list[i] != before) size += users->logged.list[i]->rules.size;
+    for (uint32_t i = 0; i < table->count; i++) {
+        if (table->list[i] != before) size += table->list[i]->rules.size;
     }
     return size <= USERS_SIZE_MAX;
 }
@@ -306,4 +312,75 @@ void users_propose(const struct users *users, struct shard *shard, const struct 
 void users_count_change(const struct users *users, struct shard *shard)
 {
     put_number(shard, slice_of(VERSION_KEY, sizeof VERSION_KEY - 1), users->version + 1);
+}
+
+/* ---- redis-server mode ------------------------------------------------------------------------------------ */
+
+static bool table_remove(struct users_table *table, struct slice name)
+{
+    struct user *user = find(table, name);
+    if (user == NULL) return false;
+    const uint32_t at = lower_bound(table, name);
+    memmove(table->list + at, table->list + at + 1, (--table->count - at) * sizeof(struct user *));
+    user_destroy(user);
+    return true;
+}
+
+void users_put(struct users *users, struct user *user)
+{
+    CHECK(users->is_single);
+    user->is_configured = true;
+    (void)table_remove(&users->configured, slice_text(user->name)); /* The user may be new. */
+    CHECK(users_table_add(&users->configured, user));
+}
+
+bool users_remove(struct users *users, struct slice name)
+{
+    const struct user *user = find(&users->configured, name);
+    if (user != NULL) users_drop_stored(users, user->name);
+    return table_remove(&users->configured, name);
+}
+
+void users_adopt_stored(const struct users *users, struct users_table *table)
+{
+    CHECK(users->is_single);
+    for (uint32_t i = 0; i < users->logged.count; i++) {
+        const struct user *stored = users->logged.list[i];
+        const struct slice name = slice_text(stored->name);
+        if (stored->is_dropped || find(table, name) != NULL) continue;
+        struct user *copy = read_user(users, name, buf_slice(&stored->rules));
+        copy->is_configured = true;
+        CHECK(users_table_add(table, copy));
+    }
+}
+
+void users_drop_stored(struct users *users, const char *name)
+{
+    CHECK(users->is_single);
+    for (uint32_t i = 0; i < users->logged.count; i++) {
+        struct user *user = users->logged.list[i];
+        if (name == NULL || strcmp(user->name, name) == 0)
+            user->is_dropped = users->has_drops = true;
+    }
+}
+
+bool users_propose_drops(struct users *users, struct shard *shard)
+{
+    uint32_t count = 0;
+    /* Only while no change is in flight does `logged` show what the log has. */
+    if (!shard->was_ready) users->drop_batch = 0;
+    if (!shard_ready(shard) || users->is_ahead || replica_nospace(shard->replica) ||
+        shard->batches.retired_number < users->drop_batch || shard_is_full(shard))
+        return false;
+
+    for (uint32_t i = 0; i < users->logged.count && count < DROPS_MAX; i++) {
+        if (!users->logged.list[i]->is_dropped) continue;
+        users_propose(users, shard, users->logged.list[i], NULL);
+        count++;
+    }
+    users->has_drops = count > 0;
+    if (count == 0) return false;
+    users_count_change(users, shard);
+    users->drop_batch = shard->batches.open->number;
+    return true;
 }

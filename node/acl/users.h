@@ -10,7 +10,11 @@
  * open for a while. So the file `users` (node/metadata/bootstrap/sealed.h) holds the newest users that this node has
  * seen, and they stay in force until the log catches up:
  *
- *     u64 version    for each user: u64 the version that created it, u32 size, name, u32 size, rules */
+ *     u64 version    for each user: u64 the version that created it, u32 size, name, u32 size, rules
+ *
+ * In redis-server mode, as in Redis, there is one list of users: `configured`. Commands change it, and only aclfile
+ * keeps it. The log may still have users, from release 0.5 or from kvnode. The list starts with a copy of these
+ * *stored* users, so that nobody is locked out and no password is lost, until a command drops them. */
 #ifndef KV_ACL_USERS_H
 #define KV_ACL_USERS_H
 
@@ -37,6 +41,9 @@ struct users {
     const struct rules_commands *words;
     struct users_table logged, configured;
     bool is_partial;         /* Only core 0 has the `configured` users. */
+    bool is_single;          /* Redis-server mode. */
+    bool has_drops;          /* A user in `logged` may have is_dropped set. */
+    uint64_t drop_batch;     /* The last batch that has deleted such users. */
     struct user *open;       /* The default user, while the log has no user of that name. */
     uint64_t version;        /* Version of `logged`, or USERS_ANY_VERSION. */
     bool is_ahead;           /* `logged` is newer than the applied state. */
@@ -84,10 +91,29 @@ void users_propose(const struct users *users, struct shard *shard, const struct 
                    const struct user *after);
 void users_count_change(const struct users *users, struct shard *shard);
 
-/* Replaces the configured users with those from requirepass and from @file, the contents of aclfile (users_file.c).
+/* ---- redis-server mode ---- */
+
+/* Takes ownership of @user, which replaces the one of that name. */
+void users_put(struct users *users, struct user *user);
+/* Returns false if there is no such user. Also drops the stored one. */
+bool users_remove(struct users *users, struct slice name);
+/* Adds to @table a copy of each stored user that it lacks. */
+void users_adopt_stored(const struct users *users, struct users_table *table);
+/* Marks the stored user @name, or all if it is NULL, for users_propose_drops(). */
+void users_drop_stored(struct users *users, const char *name);
+/* Call while has_drops is set, after users_follow(). Returns true if it has added to the open batch. */
+bool users_propose_drops(struct users *users, struct shard *shard);
+
+/* ---- aclfile (users_file.c) ---- */
+
+/* Replaces the configured users with those from requirepass and from @file, the contents of aclfile.
  * ERR_INVALID: nothing changed, and @message holds the reason. */
 enum err users_configure(struct users *users, struct slice file, const char *requirepass,
                          char *message);
+/* The same for ACL LOAD, which in redis-server mode also drops the stored users. */
+enum err users_load(struct users *users, struct slice file, const char *requirepass, char *message);
+/* Appends all users in the format of aclfile. ERR_INVALID: that would not load, and @message holds the reason. */
+enum err users_print(const struct users *users, struct buf *out, char *message);
 /* Takes ownership of @user. Returns false, without taking ownership, if the name already exists. */
 bool users_table_add(struct users_table *table, struct user *user);
 void users_table_close(struct users_table *table);

@@ -411,6 +411,7 @@ void config_defaults(struct config *config, const char *host_name)
     char message[CONFIG_MESSAGE_SIZE];
     *config = (struct config){.memory_size = CONFIG_MEMORY_UNKNOWN,
                               .heap_size_max = UINT64_MAX,
+                              .keepalive_s = CONFIG_KEEPALIVE_S,
                               .entry_effects_max = COMMAND_EFFECTS_MAX,
                               .slice_units = CONFIG_SLICE_UNITS,
                               .task_effects_max = CONFIG_TASK_EFFECTS_MAX,

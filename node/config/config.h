@@ -26,6 +26,7 @@
 #define CONFIG_SLICE_UNITS 4096 /* For one task, or for all jobs together (work_budget.h). */
 #define CONFIG_TASK_EFFECTS_MAX 4096u
 #define CONFIG_SWEEP_INTERVAL_MS 100u
+#define CONFIG_KEEPALIVE_S 60u
 
 struct config_address {
     char host[ADDRESS_SIZE_MAX + 1]; /* empty: the listener is off */
@@ -46,6 +47,8 @@ enum config_log_level { CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN, CONFIG_ERROR };
 enum config_log_format { CONFIG_TEXT, CONFIG_JSON };
 enum config_disk_io { CONFIG_DISK_AUTO, CONFIG_DISK_THREAD, CONFIG_DISK_URING };
 
+struct redis_conf;
+
 struct config {
     char name[NAME_SIZE_MAX + 1];
     char zone[NAME_SIZE_MAX + 1]; /* The failure domain; empty: none. */
@@ -61,6 +64,11 @@ struct config {
     bool is_redis_server; /* The options come from Redis' directives. */
     /* If so, the arguments of `bind`, separated by spaces. They replace the hosts of client and tls_client. */
     char bind[CONFIG_PATH_MAX];
+    struct redis_conf *redis; /* Those directives; NULL: none. Only core 0 may use them. */
+    struct slice renames;     /* Borrowed; see redis_renames.h. */
+    bool grants_channels;     /* acl-pubsub-default is allchannels. */
+    bool rejects_tls_1_2, rejects_tls_1_3; /* For clients, because tls-protocols omits it. */
+    uint32_t keepalive_s;                  /* tcp-keepalive; 0: off. */
     char advertise_tls_client[ADDRESS_SIZE_MAX + 1];
     char advertise_tls_cluster_client[ADDRESS_SIZE_MAX + 1];
     /* host:port; filled from the listener when not given */

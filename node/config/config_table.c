@@ -257,8 +257,8 @@ const struct row config_rows[] = {
          "size of the chunks of a string that is changed in parts; 0: no new chunked strings",
          "0 to 16kb", .max = 16 * KIB),
     LIVE(idle_timeout_ms, KIND_MS, "idle-timeout", "0",
-         "milliseconds after which an idle client is disconnected; 0: never", "0 to 86400000",
-         .max = 86400000),
+         "milliseconds after which an idle client is disconnected; 0: never", "0 to 2147483647000",
+         .max = 1000ull * INT32_MAX),
     LIVE(
         queue_timeout_ms, KIND_MS, "queue-timeout", "300000",
         "milliseconds that a command may wait for locks and admission before it fails; 0: no limit",

@@ -6,6 +6,8 @@
 
 #include "node/config/config_inner.h"
 #include "node/config/redis_directives.h"
+#include "node/config/redis_parameters.h"
+#include "node/config/redis_renames.h"
 #include "node/resp/resp.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
@@ -13,8 +15,8 @@
 #define NAME_SIZE 64u /* Longer than every name. */
 #define WORDS_MAX 4096u
 #define BIND_COUNT_MAX 16u
-#define TIMEOUT_MAX_S 86400
-#define SAVE_AFTER_MAX_S 60u /* The shortest of Redis' default save points. */
+#define KEEPALIVE_MAX_S 32767 /* Of Linux. */
+#define SAVE_AFTER_MAX_S 60u  /* The shortest of Redis' default save points. */
 #define REFERENCE "docs/reference/redis-server.md"
 
 /* One directive with its arguments. */
@@ -60,23 +62,29 @@ static enum err parse_flag(const struct line *line, bool *flag)
     return *flag || has_word(line, "no") ? OK : expected(line, "yes or no");
 }
 
-static enum err parse_size(const struct line *line, uint64_t *size)
+bool redis_conf_parse_size(struct slice text, uint64_t *size)
 {
     static const struct {
         const char *name;
         int64_t size;
     } units[] = {{"", 1},        {"b", 1},        {"k", 1000},       {"kb", 1 << 10},
                  {"m", 1000000}, {"mb", 1 << 20}, {"g", 1000000000}, {"gb", 1 << 30}};
-    struct slice digits = line->args[0];
+    struct slice digits = text;
     while (digits.size > 0 && isalpha(digits.data[digits.size - 1])) digits.size--;
-    const struct slice unit = slice_of(digits.data + digits.size, line->args[0].size - digits.size);
+    const struct slice unit = slice_of(digits.data + digits.size, text.size - digits.size);
     for (uint32_t i = 0; i < sizeof units / sizeof units[0]; i++) {
         int64_t number = 0;
         if (!slice_equal_fold(unit, units[i].name)) continue;
         if (!parse_count(digits, INT64_MAX / units[i].size, &number)) break;
         *size = (uint64_t)(number * units[i].size);
-        return OK;
+        return true;
     }
+    return false;
+}
+
+static enum err parse_size(const struct line *line, uint64_t *size)
+{
+    if (redis_conf_parse_size(line->args[0], size)) return OK;
     return expected(line, "a whole number, optionally with the unit k, kb, m, mb, g or gb");
 }
 
@@ -122,8 +130,8 @@ static enum err set_option(struct config *config, const struct line *line)
 static enum err set_timeout(struct config *config, const struct line *line)
 {
     int64_t seconds = 0;
-    if (!parse_count(line->args[0], TIMEOUT_MAX_S, &seconds))
-        return expected(line, "0 to 86400 seconds");
+    if (!parse_count(line->args[0], INT32_MAX, &seconds))
+        return expected(line, "0 to 2147483647 seconds");
     config->idle_timeout_ms = (uint64_t)seconds * 1000;
     return OK;
 }
@@ -159,6 +167,41 @@ static enum err set_log_format(struct config *config, const struct line *line)
     if (!has_word(line, "legacy")) return set_option(config, line);
     config->log_format = CONFIG_TEXT;
     return OK;
+}
+
+static enum err set_keepalive(struct config *config, const struct line *line)
+{
+    int64_t seconds = 0;
+    if (!parse_count(line->args[0], INT32_MAX, &seconds)) return expected(line, "seconds, or 0");
+    config->keepalive_s = (uint32_t)(seconds < KEEPALIVE_MAX_S ? seconds : KEEPALIVE_MAX_S);
+    return OK;
+}
+
+static enum err set_channels(struct config *config, const struct line *line)
+{
+    config->grants_channels = has_word(line, "allchannels");
+    if (config->grants_channels || has_word(line, "resetchannels")) return OK;
+    return expected(line, "allchannels or resetchannels");
+}
+
+/* Older versions may be listed, but are never accepted. */
+static enum err set_tls_protocols(struct config *config, const struct line *line)
+{
+    const bool has_1_2 = has_word(line, "tlsv1.2"), has_1_3 = has_word(line, "tlsv1.3");
+    if (line->count > 0 && !has_1_2 && !has_1_3) return expected(line, "TLSv1.2, TLSv1.3 or both");
+    config->rejects_tls_1_2 = line->count > 0 && !has_1_2;
+    config->rejects_tls_1_3 = line->count > 0 && !has_1_3;
+    return OK;
+}
+
+/* A new name is a secret, so no message has it. */
+static enum err add_rename(struct redis_conf *conf, const struct line *line)
+{
+    if (line->count != 2 || has_any(line->args[0], "") || has_any(line->args[1], ""))
+        return expected(line, "a command and its new name, or \"\" to disable it");
+    const char *error = redis_renames_add(&conf->renames, line->args[0], line->args[1]);
+    conf->config->renames = buf_slice(&conf->renames);
+    return error == NULL ? OK : err_say(ERR_INVALID, line->message, "%s: %s", line->name, error);
 }
 
 static enum err set_supervised(struct redis_conf *conf, const struct line *line)
@@ -251,9 +294,12 @@ static enum err ignore(struct redis_conf *conf, const struct line *line)
     bool flag = false;
     int64_t number = 0;
     uint64_t size = 0;
-    if (kind == DIRECTIVE_IGNORED_FLAG && parse_flag(line, &flag) != OK) return ERR_INVALID;
-    if (kind == DIRECTIVE_IGNORED_NUMBER && !slice_int64(line->args[0], &number) &&
-        parse_size(line, &size) != OK)
+    if ((kind == DIRECTIVE_IGNORED_FLAG || kind == DIRECTIVE_PEER_TLS) &&
+        parse_flag(line, &flag) != OK)
+        return ERR_INVALID;
+    const bool is_number = kind == DIRECTIVE_IGNORED_NUMBER || kind == DIRECTIVE_IGNORED_SIZE ||
+                           kind == DIRECTIVE_QUERY_LIMIT;
+    if (is_number && !slice_int64(line->args[0], &number) && parse_size(line, &size) != OK)
         return ERR_INVALID;
     /* A flag that lacks its value must not swallow the next one, which may be --requirepass. */
     if (line->count > 0 && slice_has_prefix(line->args[0], slice_text("--")))
@@ -281,13 +327,6 @@ static enum err set_capacity(struct redis_conf *conf, const struct line *line)
     return config_set(conf->config, row->option.name, text, line->message);
 }
 
-static enum err check_tls_protocols(struct redis_conf *conf, const struct line *line)
-{
-    if (line->count == 0 || (has_word(line, "tlsv1.2") && has_word(line, "tlsv1.3")))
-        return ignore(conf, line);
-    return expected(line, "\"TLSv1.2 TLSv1.3\", because FlashKV always accepts both");
-}
-
 static enum err reject(const struct line *line)
 {
     const struct redis_directive *directive = line->directive;
@@ -296,7 +335,9 @@ static enum err reject(const struct line *line)
         return err_say(ERR_INVALID, line->message, "%s is not supported: %s", line->name,
                        directive->advice);
     join(line, &value);
-    const bool is_accepted = slice_equal_fold(buf_slice(&value), directive->except);
+    const bool is_accepted = slice_equal_fold(buf_slice(&value), directive->except) ||
+                             (directive->value != NULL &&
+                              slice_equal_fold(buf_slice(&value), directive->value));
     buf_close(&value);
     if (is_accepted) return OK;
     return err_say(ERR_INVALID, line->message, "%s is not supported, except as \"%s\": %s",
@@ -317,6 +358,9 @@ static enum err apply(struct redis_conf *conf, const struct line *line)
     case DIRECTIVE_PROTECTED_MODE: return set_protected_mode(conf->config, line);
     case DIRECTIVE_LOG_LEVEL: return set_log_level(conf->config, line);
     case DIRECTIVE_LOG_FORMAT: return set_log_format(conf->config, line);
+    case DIRECTIVE_KEEPALIVE: return set_keepalive(conf->config, line);
+    case DIRECTIVE_CHANNELS: return set_channels(conf->config, line);
+    case DIRECTIVE_APPEND_ONLY:
     case DIRECTIVE_FLAG: return parse_flag(line, field);
     case DIRECTIVE_TEXT: return copy_text(line, line->args[0], field, size);
     case DIRECTIVE_PATH:
@@ -330,13 +374,18 @@ static enum err apply(struct redis_conf *conf, const struct line *line)
     case DIRECTIVE_SUPERVISED: return set_supervised(conf, line);
     case DIRECTIVE_IGNORED_FLAG:
     case DIRECTIVE_IGNORED_NUMBER:
+    case DIRECTIVE_IGNORED_SIZE:
     case DIRECTIVE_IGNORED_TEXT:
+    case DIRECTIVE_PEER_TLS:
+    case DIRECTIVE_QUERY_LIMIT:
+    case DIRECTIVE_OUTPUT_LIMITS:
     case DIRECTIVE_IGNORED_LIST: return ignore(conf, line);
     case DIRECTIVE_BIND: return set_bind(conf->config, line);
     case DIRECTIVE_SAVE: return set_save(conf, line);
     case DIRECTIVE_SHUTDOWN: return parse_shutdown(line, field);
     case DIRECTIVE_USER: return add_user(conf, line);
-    case DIRECTIVE_TLS_PROTOCOLS: return check_tls_protocols(conf, line);
+    case DIRECTIVE_TLS_PROTOCOLS: return set_tls_protocols(conf->config, line);
+    case DIRECTIVE_RENAME: return add_rename(conf, line);
     case DIRECTIVE_REJECTED: return reject(line);
     }
     UNREACHABLE();
@@ -378,6 +427,19 @@ static enum err find_directive(struct line *line, struct slice word)
     return size == word.size ? OK : expected(line, "a plain space between the name and its value");
 }
 
+static void remember(struct redis_conf *conf, const struct line *line)
+{
+    struct buf text = {0};
+    if (line->directive->kind == DIRECTIVE_SAVE) {
+        const char *earlier = redis_parameters_recall(&conf->values, "save");
+        if (earlier != NULL && earlier[0] != 0 && line->count > 0)
+            buf_printf(&text, "%s ", earlier);
+    }
+    join(line, &text);
+    redis_parameters_note(conf->config, &conf->values, line->name, buf_slice(&text));
+    buf_close(&text);
+}
+
 static enum err apply_words(struct redis_conf *conf, struct resp_parser *parser, char *message)
 {
     struct line line = {
@@ -386,7 +448,7 @@ static enum err apply_words(struct redis_conf *conf, struct resp_parser *parser,
     const enum redis_directive_kind kind = line.directive->kind;
     if (line.count == 0 && kind != DIRECTIVE_SAVE && kind != DIRECTIVE_REJECTED)
         return expected(&line, "a value");
-    if (kind < DIRECTIVE_IGNORED_LIST && line.count > 1) {
+    if (kind < DIRECTIVE_RENAME && line.count > 1) {
         return expected(&line, "one value, without '='; quote a value with spaces, and put a "
                                "comment on its own line");
     }
@@ -395,7 +457,32 @@ static enum err apply_words(struct redis_conf *conf, struct resp_parser *parser,
         line.args = parser->args;
         line.count = parser->arg_count;
     }
-    return apply(conf, &line);
+    if (apply(conf, &line) != OK) return ERR_INVALID;
+    remember(conf, &line);
+    return OK;
+}
+
+enum err redis_conf_set(struct redis_conf *conf, const char *name, struct slice value,
+                        char *message)
+{
+    struct resp_parser parser;
+    struct line line = {
+        .directive = redis_directives_find(name), .args = &value, .count = 1, .message = message};
+    enum err err = OK;
+    CHECK(line.directive != NULL);
+    (void)snprintf(line.name, sizeof line.name, "%s", name);
+    resp_parser_init(&parser);
+    if (line.directive->kind >= DIRECTIVE_IGNORED_LIST) {
+        err = split(&parser, value, message);
+        line.args = parser.args;
+        line.count = parser.arg_count;
+    }
+    /* In a file, save points accumulate. */
+    if (err == OK && line.directive->kind == DIRECTIVE_SAVE)
+        err = apply(conf, &(struct line){.directive = line.directive, .message = message});
+    if (err == OK) err = apply(conf, &line);
+    resp_parser_close(&parser);
+    return err;
 }
 
 enum err redis_conf_line(struct redis_conf *conf, struct slice line, char *message)
@@ -422,6 +509,7 @@ void redis_conf_init(struct redis_conf *conf, struct config *config)
                                 .port = 6379,
                                 .save_after_s = SAVE_AFTER_MAX_S};
     config->is_redis_server = true;
+    config->redis = conf;
     config->data[0] = 0;
     config->client = config->peer = config->http = (struct config_address){0};
     (void)snprintf(config->bind, sizeof config->bind, "* -::*");
@@ -439,6 +527,8 @@ void redis_conf_close(struct redis_conf *conf)
 {
     buf_close(&conf->users);
     buf_close(&conf->ignored);
+    buf_close(&conf->renames);
+    buf_close(&conf->values);
 }
 
 /* The first address of `bind` is the advertised one. */

@@ -29,6 +29,8 @@ struct redis_conf {
     bool has_default_password; /* A `user` directive protects the user default. */
     struct buf users;          /* The `user` directives, in the format of aclfile. */
     struct buf ignored;        /* The directives without effect, each once and after a space. */
+    struct buf renames;        /* redis_renames.h */
+    struct buf values;         /* For CONFIG GET (redis_parameters.h). */
 };
 
 /* The parts of a command line, in the order in which they apply. */
@@ -47,6 +49,11 @@ enum err redis_conf_split_arguments(int argc, char *const *argv,
 enum err redis_conf_line(struct redis_conf *conf, struct slice line, char *message);
 /* Call once, after the last line and before config_finish(). */
 enum err redis_conf_finish(struct redis_conf *conf, char *message);
+/* Replaces the value of one directive, as CONFIG SET does. @name is as for redis_directives_find(), and known. */
+enum err redis_conf_set(struct redis_conf *conf, const char *name, struct slice value,
+                        char *message);
+/* Parses a number of bytes with Redis' units. */
+bool redis_conf_parse_size(struct slice text, uint64_t *size);
 /* True if Redis would write nothing to disk unless a client sends SAVE. */
 bool redis_conf_is_temporary(const struct redis_conf *conf);
 

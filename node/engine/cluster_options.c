@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/config/config.h"
+#include "node/config/redis_parameters.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
@@ -174,11 +175,9 @@ bool cluster_options_parse(uint32_t at, struct slice text, struct cluster_commit
 uint8_t cluster_options_level(const struct shard *shard, const struct cluster_committed *values)
 {
     const struct cluster_committed applied = cluster_options_applied(shard);
-    uint8_t level = 0;
+    uint8_t level = budget_equal(applied.budget, values->budget) ? 0 : budget_level(values->budget);
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
-        const bool differs = table[at].kind == CLUSTER_OPTION_SWITCH
-                                 ? ((applied.switches ^ values->switches) >> at & 1) != 0
-                                 : !budget_equal(applied.budget, values->budget);
+        const bool differs = ((applied.switches ^ values->switches) >> at & 1) != 0;
         if (differs && table[at].level > level) level = table[at].level;
     }
     return level;
@@ -285,6 +284,28 @@ void cluster_options_encode(const struct cluster_options *options, uint32_t mask
         buf_u32(out, (uint32_t)(VERSION_SIZE + strlen(options->values[at].text)));
         encode_value(&options->values[at], out);
     }
+}
+
+void cluster_options_encode_parameter(struct slice name, struct slice value, struct buf *out)
+{
+    buf_sized(out, name);
+    buf_u32(out, (uint32_t)(VERSION_SIZE + value.size));
+    buf_u64(out, 0);
+    buf_append(out, value.data, value.size);
+}
+
+bool cluster_options_next_parameter(struct reader *list, struct slice *name, struct slice *value)
+{
+    while (list->at != list->end) {
+        *name = reader_sized(list);
+        const struct slice bytes = reader_sized(list);
+        if (list->bad) break;
+        if (bytes.size < VERSION_SIZE || get_u64(bytes.data) != 0 || !redis_parameters_has(*name))
+            continue;
+        *value = slice_of(bytes.data + VERSION_SIZE, bytes.size - VERSION_SIZE);
+        return true;
+    }
+    return false;
 }
 
 uint32_t cluster_options_merge(struct cluster_options *options, struct reader *list)

@@ -77,7 +77,7 @@ struct cluster_options {
     struct cluster_configured configured;
     struct cluster_edits edits;
     struct buf originals; /* See node/sharding/global/option_overrides.h. */
-    struct buf reported;  /* For core_report_option(): names and values, each with a zero byte. */
+    struct buf reported;  /* The values of node/config/redis_parameters.h. */
 };
 
 const struct cluster_option *cluster_options_row(uint32_t at);
@@ -128,6 +128,10 @@ struct cluster_value cluster_options_stored(const struct shard *shard, uint32_t 
 void cluster_options_store(struct shard *shard, uint32_t at, const struct cluster_value *value);
 /* Appends the sized name and the sized value of each option in @mask. */
 void cluster_options_encode(const struct cluster_options *options, uint32_t mask, struct buf *out);
+/* The same list can carry a parameter of node/config/redis_parameters.h, as a value without a version. */
+void cluster_options_encode_parameter(struct slice name, struct slice value, struct buf *out);
+/* Takes the next such parameter from @list. Returns false at the end. */
+bool cluster_options_next_parameter(struct reader *list, struct slice *name, struct slice *value);
 /* Adopts the values in @list that are newer, and returns their mask. Skips what is unknown or malformed. */
 uint32_t cluster_options_merge(struct cluster_options *options, struct reader *list);
 

@@ -50,6 +50,7 @@ struct script_host {
     /* redis.acl_check_cmd(). Returns NULL, or an error if the arguments are not a valid command. */
     const char *(*check)(void *context, const struct slice *args, uint32_t count, bool *is_allowed);
     void (*log)(void *context, int level, struct slice text); /* 0 debug to 3 warning */
+    struct slice renames;                                     /* node/config/redis_renames.h */
     uint64_t memory_max;
     uint64_t reply_size_max;
     uint64_t seed;

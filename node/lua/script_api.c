@@ -1,4 +1,5 @@
 /* script_api.c - the table `redis`. */
+#include "node/config/redis_renames.h"
 #include "node/lua/script_inner.h"
 
 #include <stdlib.h>
@@ -59,6 +60,7 @@ static const struct slice *collect_args(struct script_machine *machine, lua_Stat
         }
         size += args[i].size;
     }
+    args[0] = redis_renames_resolve(machine->host->renames, args[0]);
     sandbox_work(lua, 1 + (uint64_t)count / 4 + size / SCRIPT_BYTES_PER_UNIT);
     return args;
 }

@@ -20,6 +20,7 @@
 #define FREE_SEGMENTS 8u /* free space is low below this many segments */
 #define FREE_SHARE 5u    /* free space is also low below the data size divided by this */
 #define NO_SPACE_MS 120000u
+#define USER_NAMES_SIZE 400u /* of the names in one finding */
 #define SLOW_US 100000u
 #define SLOW_CHECKS 5 /* slow checks needed among the last eight that saw a write */
 #define SLOW_KEPT_MS 60000u
@@ -396,6 +397,29 @@ static void check_listeners(struct core *core)
     }
 }
 
+/* Whoever knows Redis takes aclfile for the complete list of users. */
+static void check_users(struct core *core)
+{
+    const struct users *users = core->users;
+    struct buf names = {0};
+    uint32_t count = 0;
+    if (core->config->acl_file[0] == 0 || users->is_partial || users->is_single) return;
+    for (uint32_t i = 0; i < users->logged.count; i++) {
+        const struct user *user = users->logged.list[i];
+        if (users_find(users, slice_text(user->name)) != user) continue;
+        if (names.size < USER_NAMES_SIZE)
+            buf_printf(&names, "%s%.64s", count > 0 ? ", " : "", user->name);
+        count++;
+    }
+    if (count == 0) return;
+    doctor_observe(
+        core, DOCTOR_UNLISTED_USERS, FINDING_NOTE, NULL, 0,
+        "ACL LOAD does not remove them. Use ACL DELUSER for those that should not exist.",
+        "aclfile lacks %u of the replicated users: %.*s%s", count, (int)names.size,
+        (const char *)names.data, names.size < USER_NAMES_SIZE ? "." : " ...");
+    buf_close(&names);
+}
+
 void doctor_check_self(struct core *core)
 {
     check_refusal(core);
@@ -416,4 +440,5 @@ void doctor_check_self(struct core *core)
     check_search(core);
     check_budgets(core);
     check_listeners(core);
+    check_users(core);
 }

@@ -256,8 +256,8 @@ static bool evicts_afterwards(const struct shard *shard, const struct indexer_in
                               const struct growth *growth, uint64_t size)
 {
     const enum budget_policy policy = shard->eviction.policies[index->stored];
-    return shard->eviction.is_enabled && policy >= BUDGET_ALLKEYS_LRU &&
-           policy <= BUDGET_ALLKEYS_RANDOM && size <= 4 * shard->memory.reserve_size &&
+    return shard->eviction.is_enabled && policy > BUDGET_NOEVICTION &&
+           !budget_is_volatile(policy) && size <= 4 * shard->memory.reserve_size &&
            growth->search_size + size > memory_search_window(shard);
 }
 

@@ -6,6 +6,7 @@
 
 #include "node/commands/multi/txn.h"
 #include "node/config/config_shards.h"
+#include "node/config/redis_parameters.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/locks/lock_waiter.h"
@@ -28,7 +29,6 @@
 #include "node/search/indexer.h"
 #include "node/search/search_cursor.h"
 #include "node/server/client_eviction.h"
-#include "node/server/commands/cmd_config_fixed.h"
 #include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
 #include "node/server/core_sharding.h"
@@ -763,7 +763,7 @@ void core_reset_options(struct core *core, const struct budget *budget)
 
 void core_report_option(struct core *core, const char *name, const char *value)
 {
-    cmd_config_fixed_add(&core->options->reported, name, value);
+    redis_parameters_report(&core->options->reported, name, value);
 }
 
 void core_note_busy(struct core *core, uint64_t us)

@@ -1,10 +1,9 @@
 /* core_access.c - ACL work in the event loop: applies user changes to sessions and limits unauthenticated clients. */
 #include "node/commands/access.h"
 #include "node/config/exposure.h"
-#include "node/replication/bus/channel.h"
+#include "node/server/commands/cmd_acl.h"
 #include "node/server/commands/cmd_discovery.h"
 #include "node/server/core_inner.h"
-#include "node/sharding/router/router.h"
 
 #define UNAUTHENTICATED_SHARE 4u /* Unauthenticated clients may use 1/4 of all connections. */
 #define HOST_SHARE 8u            /* Those from one address may use 1/8. */
@@ -13,7 +12,9 @@
 void core_access_open(struct core *core)
 {
     catalog_init(core->catalog);
+    core->catalog->words.grants_channels = core->config->grants_channels;
     users_init(core->users, &core->catalog->words);
+    core->users->is_single = core->config->is_redis_server;
     passwords_init(core->passwords, core->net, core->seed);
     list_init(&core->logins->unauthenticated);
 }
@@ -27,21 +28,6 @@ void core_access_close(struct core *core)
 
 /* ---- changes ---------------------------------------------------------------------------------------------- */
 
-static void resolve_all(struct core *core)
-{
-    LIST_EACH(struct session, proxy, &core->proxies->all, all) {
-        (void)login_resolve(core, proxy); /* The origin node closes the connection. */
-    }
-    LIST_EACH(struct session, session, &core->sessions->all, all) {
-        const uint64_t rules_hash = session->login->rules_hash;
-        if (!login_resolve(core, session)) access_disconnect(core, session);
-        access_follow_user(core, session, rules_hash);
-    }
-    channel_refresh_logins(core);
-    router_recall(core);
-    core->more = true;
-}
-
 /* Returns whether the applied state includes all user changes, regardless of what this node saw earlier. */
 static bool is_current(struct core *core)
 {
@@ -54,7 +40,7 @@ static NOINLINE void reload_users(struct core *core)
     struct users *users = core->users;
     if (!users_follow(users, core->shard, is_current(core), core->now_ms)) return;
     if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
-    resolve_all(core);
+    cmd_acl_resolve_sessions(core);
     if (shard_ready(core->shard)) {
         /* Followers would otherwise learn of the commit with the next heartbeat. */
         for (uint32_t i = 0; i < core->peers->count; i++)
@@ -67,7 +53,7 @@ static NOINLINE void reload_users(struct core *core)
         logger_write(core, CONFIG_WARN, "exposed", "%s", text);
 }
 
-void core_access_turn(struct core *core)
+static void follow_log(struct core *core)
 {
     struct users *users = core->users;
     const uint64_t applied = store_applied_index(core->shard->store);
@@ -82,10 +68,16 @@ void core_access_turn(struct core *core)
     reload_users(core);
 }
 
+void core_access_turn(struct core *core)
+{
+    follow_log(core);
+    if (core->users->has_drops && users_propose_drops(core->users, core->shard)) core->more = true;
+}
+
 enum err core_configure_users(struct core *core, struct slice file, char *message)
 {
     const enum err err = users_configure(core->users, file, core->config->requirepass, message);
-    if (err == OK) resolve_all(core);
+    if (err == OK) cmd_acl_resolve_sessions(core);
     return err;
 }
 

@@ -199,17 +199,34 @@ TEST(cmd_config, names_of_redis)
     struct fixture fixture;
     fixture_open(&fixture);
     SAYS("CONFIG SET appendonly YES save \"\" maxmemory-policy noeviction maxmemory 0", "+OK\r\n");
-    SAYS("CONFIG SET appendonly no",
-         FAILED("appendonly") "can't set immutable config: only this value is supported\r\n");
+    SAYS("CONFIG SET appendonly no appendfsync no", "+OK\r\n");
+    EXPECT_TEXT(value_of(&fixture, "appendonly"), "yes");
+    EXPECT_TEXT(value_of(&fixture, "appendfsync"), "always");
     SAYS("CONFIG SET MaxMemory 100mb", "+OK\r\n");
     SAYS("CONFIG SET timeout -1",
          FAILED("timeout") "argument must be a number that is not negative\r\n");
-    SAYS("CONFIG SET timeout 99999999",
-         FAILED("idle-timeout") "idle-timeout: '99999999000' is not allowed; expected 0 to "
-                                "86400000" MS "\r\n");
+    SAYS("CONFIG SET timeout 99999999", "+OK\r\n");
+    EXPECT_TEXT(value_of(&fixture, "idle-timeout"), "99999999000");
     SAYS("CONFIG SET timeout 300", "+OK\r\n");
     EXPECT_TEXT(value_of(&fixture, "idle-timeout"), "300000");
     EXPECT_TEXT(value_of(&fixture, "timeout"), "300");
+    fixture_close(&fixture);
+}
+
+TEST(cmd_config, parameters_of_redis_change_together_or_not_at_all)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    SAYS("CONFIG SET hz 20 tcp-keepalive 5 loglevel debug maxmemory-samples 65",
+         FAILED("maxmemory-samples") "argument must be between 1 and 64 inclusive\r\n");
+    EXPECT_TEXT(value_of(&fixture, "hz"), "10");
+    EXPECT_TEXT(value_of(&fixture, "tcp-keepalive"), "60");
+    EXPECT_TEXT(value_of(&fixture, "log-level"), "info");
+    SAYS("CONFIG SET HZ 20 tcp-keepalive 5 loglevel WARNING hash-max-ziplist-value 1kb", "+OK\r\n");
+    EXPECT_TEXT(value_of(&fixture, "hz"), "20");
+    EXPECT_EQ(fixture.core->config->keepalive_s, 5);
+    EXPECT_TEXT(value_of(&fixture, "log-level"), "warn");
+    EXPECT_TEXT(value_of(&fixture, "hash-max-listpack-value"), "1024");
     fixture_close(&fixture);
 }
 
@@ -277,11 +294,11 @@ TEST(cmd_config, a_reset_is_in_force_for_the_first_command)
         fixture.config = configured;
         fixture.core = core_create(&fixture.config, &fixture.disk.disk, &fixture.net, 42);
         core_reset_options(fixture.core, &(struct budget){.size_max = size});
-        core_report_option(fixture.core, "save", "60 1");
+        core_report_option(fixture.core, "dir", "/srv");
         EXPECT_EQ(core_start(fixture.core, fixture.now_ms, fixture.wall_ms, message, &code), OK);
         EXPECT_TEXT(value_of(&fixture, "maxmemory"), size == 0 ? "0" : "1");
         EXPECT_TEXT(value_of(&fixture, "timeout"), "0");
-        SAYS("CONFIG GET save", "*2\r\n$4\r\nsave\r\n$4\r\n60 1\r\n");
+        SAYS("CONFIG GET dir", "*2\r\n$3\r\ndir\r\n$4\r\n/srv\r\n");
         EXPECT_TEXT(value_of(&fixture, "port"), "6379");
     }
     fixture_close(&fixture);

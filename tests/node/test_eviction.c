@@ -67,7 +67,7 @@ TEST(eviction, every_policy_keeps_the_limit_and_only_allkeys_evicts_persistent_k
         fill('p', 300, VALUE);
         fill('v', 3000, VALUE " EX 1000");
         assert_in_range(size_of(0), 49000, 50000);
-        EXPECT_EQ(present('p', 300) == 300, policy >= BUDGET_VOLATILE_LRU);
+        EXPECT_EQ(present('p', 300) == 300, budget_policy_name(policy)[0] == 'v');
         EXPECT_EQ(shard()->eviction.evicted_count, 3300 - size_of(0) / 50);
         end();
     }
@@ -85,6 +85,25 @@ TEST(eviction, keys_in_use_outlive_a_scan)
             EXPECT_EQ(each("TOUCH", 'H', 0, 200, "", ":1"), 200);
             fill((char)round, 500, VALUE " EX 1000");
         }
+        end();
+    }
+}
+
+TEST(eviction, lrm_spares_the_keys_that_are_written_and_not_those_that_are_read)
+{
+    static const char *const policies[] = {"allkeys-lrm", "volatile-lrm"};
+    for (uint32_t i = 0; i < 2; i++) {
+        begin();
+        DO("CONFIG SET maxmemory 50000 maxmemory-policy %s", policies[i]);
+        fill('R', 100, VALUE " EX 1000");
+        for (int round = 'a'; round < 'k'; round++) {
+            (void)each("TOUCH", 'R', 0, 100, "", ":1"); /* Some are gone already. */
+            EXPECT_EQ(each("SET", 'W', 0, 100,
+                           round == 'a' ? VALUE " EX 1000" : VALUE " XX KEEPTTL", "+OK"),
+                      100);
+            fill((char)round, 300, VALUE " EX 1000");
+        }
+        EXPECT_EQ(present('R', 100), 0);
         end();
     }
 }
@@ -322,9 +341,10 @@ TEST(eviction, golden_settings)
     static const char key[] = "\0kv\0quota:\3";
     static const char *const policies[] = {"default",      "noeviction",      "allkeys-lru",
                                            "allkeys-lfu",  "allkeys-random",  "volatile-lru",
-                                           "volatile-lfu", "volatile-random", "volatile-ttl"};
+                                           "volatile-lfu", "volatile-random", "volatile-ttl",
+                                           "allkeys-lrm",  "volatile-lrm"};
     begin();
-    for (uint8_t i = 0; i < 9; i++) {
+    for (uint8_t i = 0; i < 11; i++) {
         const uint8_t golden[] = {i, 0, 0, 0, 0x40, 1, 0, 0, 0};
         DO("KV.BUDGET 3 MAXBYTES 5gb POLICY %s", policies[i]);
         const struct keydir_entry *entry = keydir_find(store_keys(shard()->store),

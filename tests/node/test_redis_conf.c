@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/config/redis_conf.h"
+#include "node/config/redis_renames.h"
 #include "storage/base/input.h"
 
 static char message[CONFIG_MESSAGE_SIZE];
@@ -83,7 +84,7 @@ TEST(redis_conf, units_are_those_of_redis)
     expect_error("unixsocketperm 778", "octal");
 }
 
-TEST(redis_conf, capacities_are_lowered_but_databases_are_not)
+TEST(redis_conf, capacities_are_lowered)
 {
     EXPECT_EQ(load("slowlog-max-len 100000\nio-threads 32"), OK);
     EXPECT_EQ(config.slowlog_max, 10000);
@@ -92,7 +93,11 @@ TEST(redis_conf, capacities_are_lowered_but_databases_are_not)
     EXPECT_EQ(config.max_connections, 1000000);
     EXPECT_EQ(config.io_threads, 32);
     expect_error("maxclients -1", "maxclients");
-    expect_error("databases 32", "1 to 16");
+    EXPECT_EQ(load("databases 1025\ntimeout 2147483647"), OK);
+    EXPECT_EQ(config.databases, 16);
+    EXPECT_TRUE(slice_equal_fold(buf_slice(&conf.ignored), " databases (above 16)"));
+    EXPECT_EQ(config.idle_timeout_ms, 2147483647000);
+    expect_error("databases 0", "1 to 16");
 }
 
 TEST(redis_conf, errors_name_the_cause_but_no_password)
@@ -116,12 +121,11 @@ TEST(redis_conf, errors_name_the_cause_but_no_password)
 
 TEST(redis_conf, protection_is_never_ignored)
 {
-    expect_error("rename-command FLUSHALL \"\"", "ACL");
     expect_error("replicaof a 1", "kvctl import");
     expect_error("min-slaves-to-write 1", "single node");
     expect_error("cluster-enabled yes", "cluster-client");
     expect_error("loadmodule a.so", "built in");
-    expect_error("tls-protocols TLSv1.3", "both");
+    expect_error("tls-protocols TLSv1.1", "both");
     expect_error("tls-ciphers HIGH", "not supported");
     expect_error("unixsocketgroup a", "setgid");
     expect_error("peer 127.0.0.1:1", "kvnode");
@@ -174,4 +178,29 @@ TEST(redis_conf, flags_take_several_values_and_any_bytes)
     EXPECT_TEXT(config.requirepass, "--a \"b\\\nport 8");
     EXPECT_EQ(load_flags("--oom-score-adj-values|--requirepass|a"), ERR_INVALID);
     EXPECT_EQ(load_flags("a.conf|b.conf"), ERR_INVALID);
+}
+
+static const char *resolved(const char *name)
+{
+    const struct slice original = redis_renames_resolve(config.renames, slice_text(name));
+    return redis_renames_is_gone(original) ? "gone" : (const char *)original.data;
+}
+
+TEST(redis_conf, renames_apply_in_order)
+{
+    EXPECT_EQ(load("rename-command GET tmp\nrename-command SET get\nrename-command TMP set\n"
+                   "rename-command keys ''\nrename-command del \"\"\nrename-command config a1"),
+              OK);
+    EXPECT_TEXT(resolved("GET"), "set");
+    EXPECT_TEXT(resolved("set"), "get");
+    EXPECT_TEXT(resolved("tmp"), "tmp");
+    EXPECT_TEXT(resolved("A1"), "config");
+    EXPECT_TEXT(resolved("Config"), "gone");
+    EXPECT_TEXT(resolved("KEYS"), "gone");
+    EXPECT_TEXT(resolved(""), "");
+    expect_error("rename-command keys ''\nrename-command keys secret", "No such command");
+    expect_error("rename-command keys secret\nrename-command del SECRET", "already exists");
+    expect_error("rename-command keys", "its new name");
+    expect_error("rename-command keys secret more", "its new name");
+    expect_error("rename-command keys \"secret\\x00\"", "its new name");
 }

@@ -169,7 +169,7 @@ static void judge_limit(const struct survey *survey, const struct limit *limit)
             const int64_t size = limit->is_memory ? cost->memory : cost->size;
             if ((limit->shards >> i / 2 & 1) == 0) continue;
             needed += size;
-            if (!evicts || (i % 2 == 0 && usage->policy >= BUDGET_VOLATILE_LRU)) lasting += size;
+            if (!evicts || (i % 2 == 0 && budget_is_volatile(usage->policy))) lasting += size;
         }
         if (!evicts) continue;
         evicting |= 1u << database;

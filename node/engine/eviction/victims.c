@@ -15,7 +15,7 @@
 
 static bool is_volatile(const struct shard *shard, uint32_t database)
 {
-    return shard->eviction.policies[database] >= BUDGET_VOLATILE_LRU;
+    return budget_is_volatile(shard->eviction.policies[database]);
 }
 
 uint64_t victims_population(const struct shard *shard, uint32_t database)
@@ -55,6 +55,8 @@ static uint64_t score_of(struct shard *shard, uint32_t database, struct slice ke
         return shard_random(shard);
     if (policy == BUDGET_VOLATILE_TTL)
         return UINT64_MAX - (uint64_t)moment_left(shard->now, item->expiry_ms);
+    /* Revisions are in the order of the writes. A key with a write in flight has none yet. */
+    if (budget_is_lrm(policy)) return item->revision == 0 ? 0 : UINT64_MAX - item->revision;
     const struct touches_key use = touches_find(shard, database, key, item->revision);
     if (budget_is_lfu(policy))
         return (uint64_t)(UINT8_MAX - use.counter) << LFU_AGE_BITS | use.idle_ms;

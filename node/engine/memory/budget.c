@@ -11,11 +11,17 @@
 #define PREFIX RESERVED_PREFIX "quota:"
 #define PREFIX_SIZE (sizeof PREFIX - 1)
 
+uint8_t budget_level(struct budget budget)
+{
+    return budget_is_lrm(budget.policy) ? WIRE_LEVEL_FINALIZE : WIRE_LEVEL_LARGE;
+}
+
 const char *budget_policy_name(enum budget_policy policy)
 {
     static const char *const names[BUDGET_POLICIES] = {
-        "default",      "noeviction",   "allkeys-lru",     "allkeys-lfu", "allkeys-random",
-        "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"};
+        "default",        "noeviction",   "allkeys-lru",  "allkeys-lfu",
+        "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random",
+        "volatile-ttl",   "allkeys-lrm",  "volatile-lrm"};
     CHECK(policy < BUDGET_POLICIES);
     return names[policy];
 }

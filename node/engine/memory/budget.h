@@ -19,6 +19,7 @@
 #define BUDGET_TOO_OLD_TEXT                                                                        \
     "budgets and eviction require that all members run a version that supports "                   \
     "them: " CLUSTER_VERSION_ADVICE
+#define BUDGET_LRM_TEXT "the lrm policies require cluster version 9: " CLUSTER_VERSION_ADVICE
 #define BUDGET_SIZE_TEXT "argument must be a memory value"
 #define BUDGET_POLICY_TEXT                                                                         \
     "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "      \
@@ -38,6 +39,8 @@ enum budget_policy {
     BUDGET_VOLATILE_LFU,
     BUDGET_VOLATILE_RANDOM,
     BUDGET_VOLATILE_TTL,
+    BUDGET_ALLKEYS_LRM, /* Least recently modified. */
+    BUDGET_VOLATILE_LRM,
     BUDGET_POLICIES
 };
 
@@ -67,6 +70,17 @@ static inline bool budget_is_lfu(enum budget_policy policy)
 {
     return policy == BUDGET_ALLKEYS_LFU || policy == BUDGET_VOLATILE_LFU;
 }
+static inline bool budget_is_lrm(enum budget_policy policy)
+{
+    return policy == BUDGET_ALLKEYS_LRM || policy == BUDGET_VOLATILE_LRM;
+}
+/* True if @policy evicts only keys with a TTL. */
+static inline bool budget_is_volatile(enum budget_policy policy)
+{
+    return policy >= BUDGET_VOLATILE_LRU && policy != BUDGET_ALLKEYS_LRM;
+}
+/* Returns the cluster version that storing @budget requires. */
+uint8_t budget_level(struct budget budget);
 const char *budget_policy_name(enum budget_policy policy);
 /* Both return false if @text is invalid. */
 bool budget_parse_policy(struct slice text, enum budget_policy *policy);

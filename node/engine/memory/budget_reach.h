@@ -11,7 +11,7 @@ enum budget_reach { BUDGET_REACH_NONE, BUDGET_REACH_EXPIRING, BUDGET_REACH_ALL }
 static inline enum budget_reach budget_reach_of(enum budget_policy policy)
 {
     if (policy == BUDGET_NOEVICTION) return BUDGET_REACH_NONE;
-    return policy >= BUDGET_VOLATILE_LRU ? BUDGET_REACH_EXPIRING : BUDGET_REACH_ALL;
+    return budget_is_volatile(policy) ? BUDGET_REACH_EXPIRING : BUDGET_REACH_ALL;
 }
 
 /* A budget of 0 is unlimited. */

@@ -8,6 +8,7 @@
 #include "node/acl/users.h"
 #include "node/commands/access.h"
 #include "node/commands/command.h"
+#include "node/commands/renamed.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
 #include "node/runtime/context.h"
@@ -174,7 +175,7 @@ void cmd_acl_dryrun(struct eval *eval)
     const uint32_t count = eval->count - 3;
     if (!cmd_acl_is_ready(eval)) return;
     const struct user *user = users_find(eval->core->users, eval->args[2]);
-    const struct command *command = command_find(args[0]);
+    const struct command *command = renamed_find(eval->core->config->renames, args[0]);
     if (user == NULL) {
         eval_errorf(eval, "ERR User '%.*s' not found", SHOWN(eval->args[2]));
     } else if (command == NULL) {

@@ -1,4 +1,4 @@
-/* cmd_acl_change.c - ACL SETUSER, DELUSER, LOAD and SAVE. See cmd_acl.h. */
+/* cmd_acl_change.c - ACL SETUSER and DELUSER. See cmd_acl.h. */
 #include "node/acl/login.h"
 #include "node/acl/users.h"
 #include "node/commands/access.h"
@@ -14,7 +14,6 @@
 
 #define NAMES_MAX 1024u                    /* The most users in one DELUSER. */
 #define PLAIN_MAX (2 * USER_PASSWORDS_MAX) /* Passwords added or removed by one SETUSER. */
-#define LOAD_TIMEOUT_MS 30000u
 
 /* ---- on the client's node -------------------------------------------------------------------------------- */
 
@@ -22,12 +21,6 @@ static bool may_change(struct eval *eval, struct slice name)
 {
     const struct user *user = users_find(eval->core->users, name);
     if (user == NULL || !user->is_configured) return true;
-    if (eval->core->config->is_redis_server) {
-        return eval_errorf(eval,
-                           "ERR the user '%.64s' comes from requirepass, user or aclfile: change "
-                           "it there, and restart the server",
-                           user->name);
-    }
     return eval_errorf(eval,
                        "ERR the user '%.64s' comes from the option requirepass or aclfile: change "
                        "it there, on each node, and send SIGHUP",
@@ -170,24 +163,73 @@ static void set_user(struct eval *eval, struct slice name, const struct slice *r
 
 void cmd_acl_setuser(struct eval *eval)
 {
-    set_user(eval, eval->args[2], eval->args + 3, eval->count - 3);
+    if (!eval->core->users->is_single) {
+        set_user(eval, eval->args[2], eval->args + 3, eval->count - 3);
+    } else if (is_ready(eval)) {
+        cmd_acl_local_setuser(eval);
+    }
+}
+
+static void put_password_rule(struct slice plain, struct buf *rule)
+{
+    buf_text(rule, plain.size > 0 ? ">" : "nopass");
+    buf_append(rule, plain.data, plain.size);
 }
 
 void cmd_acl_set_requirepass(struct eval *eval, struct slice plain)
 {
     struct buf rule = {0};
-    buf_text(&rule, plain.size > 0 ? ">" : "nopass");
-    buf_append(&rule, plain.data, plain.size);
+    put_password_rule(plain, &rule);
     const struct slice rules[] = {slice_text("resetpass"), buf_slice(&rule)};
     set_user(eval, slice_text(USER_DEFAULT), rules, 2);
     password_wipe(rules[1]);
     buf_close(&rule);
 }
 
+/* Whoever sets this password gains the permissions of the user default. */
+static bool may_set_users(struct eval *eval)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const struct slice args[] = {slice_text("acl"), slice_text("setuser"),
+                                 slice_text(USER_DEFAULT)};
+    const struct access_verdict verdict = access_check(eval->core->catalog, eval->session->user,
+                                                       eval->selected, command_find(args[0]), args,
+                                                       3, &(uint64_t){0});
+    return verdict.reason == DENIAL_NONE ||
+           eval_error(eval, access_deny(eval->core, eval->session, verdict, "toplevel", text));
+}
+
+struct user *cmd_acl_prepare_requirepass(struct eval *eval, struct slice plain)
+{
+    struct buf rule = {0};
+    if (!is_ready(eval) || !may_set_users(eval)) return NULL;
+    put_password_rule(plain, &rule);
+    const struct slice rules[] = {slice_text("resetpass"), buf_slice(&rule)};
+    struct user *user = cmd_acl_local_prepare(eval, slice_text(USER_DEFAULT), rules, 2);
+    password_wipe(rules[1]);
+    buf_close(&rule);
+    return user;
+}
+
+void cmd_acl_put_requirepass(struct eval *eval, struct user *user, struct slice plain)
+{
+    /* ACL LOAD applies the option again, which must not bring the old password back. */
+    char *option = eval->core->config->requirepass;
+    memset(option, 0, CONFIG_SECRET_MAX + 1);
+    if (plain.size > 0 && plain.size <= CONFIG_SECRET_MAX &&
+        memchr(plain.data, 0, plain.size) == NULL)
+        memcpy(option, plain.data, plain.size);
+    cmd_acl_local_put(eval, user, plain);
+}
+
 void cmd_acl_deluser(struct eval *eval)
 {
     struct buf *successor = &eval->core->successor;
     if (!is_ready(eval)) return;
+    if (eval->core->users->is_single) {
+        cmd_acl_local_deluser(eval);
+        return;
+    }
     for (uint32_t at = 2; at < eval->count; at++) {
         if (!slice_equal(eval->args[at], slice_text(USER_DEFAULT)) &&
             !may_change(eval, eval->args[at]))
@@ -197,36 +239,6 @@ void cmd_acl_deluser(struct eval *eval)
     resp_put_text(successor, ACL_CHANGE);
     for (uint32_t at = 1; at < eval->count; at++) resp_put_bulk(successor, eval->args[at]);
     barrier_add(eval->session, successor);
-}
-
-void cmd_acl_load(struct eval *eval)
-{
-    char message[ERR_MESSAGE_SIZE];
-    const struct net *net = eval->core->net;
-    if (eval->core->config->acl_file[0] == 0 || net->load_users == NULL) {
-        eval_error(eval, "ERR this node has no option aclfile: its users are in the log");
-        return;
-    }
-
-    struct head_acks *wait = &eval->session->head.acks;
-    if (wait->until_ms == 0) wait->until_ms = eval->core->now_ms + LOAD_TIMEOUT_MS;
-    const enum err err = net->load_users(net->context, &wait->ticket, message);
-    if (err == OK) {
-        eval_ok(eval);
-    } else if (err != ERR_AGAIN) {
-        eval_errorf(eval, "ERR %s", message);
-    } else if (!eval_defer_local(eval, eval->core->now_ms < wait->until_ms, WAIT_DISK_READ)) {
-        eval_errorf(eval,
-                    "ERR aclfile could not be read within %u s, so the users are unchanged: check "
-                    "its file system, and retry",
-                    LOAD_TIMEOUT_MS / 1000);
-    }
-}
-
-/* Every change was durable when it was acknowledged. */
-void cmd_acl_save(struct eval *eval)
-{
-    eval_ok(eval);
 }
 
 /* ---- on the leader --------------------------------------------------------------------------------------- */
@@ -284,7 +296,7 @@ static void leader_deluser(struct eval *eval)
     }
     for (uint32_t at = 2; at < eval->count; at++) {
         if (slice_equal(eval->args[at], slice_text(USER_DEFAULT))) {
-            eval_error(eval, "ERR The 'default' user cannot be removed");
+            eval_error(eval, ACL_KEEPS_DEFAULT_TEXT);
             return;
         }
         const struct user *user = users_find_replicated(users, eval->args[at]);

@@ -17,7 +17,9 @@ static void change(struct eval *eval, uint32_t scope, struct budget budget)
 {
     if (budget_equal(applied(eval, scope), budget)) {
         eval_ok(eval);
-    } else if (eval_requires_level(eval, WIRE_LEVEL_LARGE, "ERR " BUDGET_TOO_OLD_TEXT)) {
+    } else if (eval_requires_level(eval, budget_level(budget),
+                                   budget_is_lrm(budget.policy) ? "ERR " BUDGET_LRM_TEXT
+                                                                : "ERR " BUDGET_TOO_OLD_TEXT)) {
         budget_store(eval, scope, budget);
         eviction_note_change(eval->shard);
         eval_ok(eval);

@@ -5,12 +5,16 @@
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
+#include "node/commands/renamed.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/syntax.h"
+#include "node/config/config.h"
+#include "node/config/redis_renames.h"
 #include "node/engine/eval.h"
 #include "node/runtime/context.h"
 #include "node/runtime/glob.h"
 #include "storage/base/check.h"
+#include "storage/base/mem.h"
 
 #define WORDS_MAX 9u
 #define NAME_SIZE 64u /* of a command and a subcommand together */
@@ -275,12 +279,30 @@ static void put_command(struct eval *eval, const struct command *command)
     }
 }
 
+/* Iterates from *@at, which starts at 0, over the commands that rename-command has not disabled. NULL: the end. */
+static const struct command *next_enabled(const struct eval *eval, uint32_t *at)
+{
+    const struct command *command = command_at((*at)++);
+    while (command != NULL && renamed_is_disabled(eval->core->config->renames, command))
+        command = command_at((*at)++);
+    return command;
+}
+
+static uint32_t count_enabled(const struct eval *eval)
+{
+    uint32_t count = 0;
+    for (uint32_t at = 0; next_enabled(eval, &at) != NULL;) count++;
+    return count;
+}
+
 /* A command, or a subcommand as in config|get: then *@part is set. NULL: nobody can send such a one. */
-static const struct command *find_listed(struct slice name, const struct subcommand **part)
+static const struct command *find_listed(const struct eval *eval, struct slice name,
+                                         const struct subcommand **part)
 {
     const uint8_t *bar = name.size > 0 ? memchr(name.data, '|', name.size) : NULL;
     const uint64_t size = bar == NULL ? name.size : (uint64_t)(bar - name.data);
-    const struct command *command = command_find(slice_of(name.data, size));
+    const struct command *command = renamed_find(eval->core->config->renames,
+                                                 slice_of(name.data, size));
     *part = NULL;
     if (command == NULL) return NULL;
     if (bar == NULL) return command;
@@ -290,13 +312,15 @@ static const struct command *find_listed(struct slice name, const struct subcomm
 
 void cmd_command_info(struct eval *eval)
 {
-    const uint32_t all = eval->count <= 2 ? command_count() : eval->count - 2;
+    const uint32_t all = eval->count <= 2 ? count_enabled(eval) : eval->count - 2;
+    uint32_t at = 0;
     if (!eval_names_fit(eval, 2)) return;
     resp_put_array(eval->out, all);
     for (uint32_t i = 0; i < all; i++) {
         const struct subcommand *part = NULL;
-        const struct command *command = eval->count <= 2 ? command_at(i)
-                                                         : find_listed(eval->args[i + 2], &part);
+        const struct command *command = eval->count <= 2
+                                            ? next_enabled(eval, &at)
+                                            : find_listed(eval, eval->args[i + 2], &part);
         if (command == NULL) {
             resp_put_null(eval->out, eval->protocol);
         } else if (part != NULL) {
@@ -426,15 +450,17 @@ void cmd_command_docs(struct eval *eval)
     uint32_t found = 0;
     const struct subcommand *part = NULL;
     if (eval->count == 2) {
-        resp_put_map(eval->out, command_count(), eval->protocol);
-        for (uint32_t i = 0; i < command_count(); i++) put_docs(eval, command_at(i));
+        resp_put_map(eval->out, count_enabled(eval), eval->protocol);
+        const struct command *command = NULL;
+        for (uint32_t at = 0; (command = next_enabled(eval, &at)) != NULL;) put_docs(eval, command);
         return;
     }
     if (!eval_names_fit(eval, 2)) return;
-    for (uint32_t i = 2; i < eval->count; i++) found += find_listed(eval->args[i], &part) != NULL;
+    for (uint32_t i = 2; i < eval->count; i++)
+        found += find_listed(eval, eval->args[i], &part) != NULL;
     resp_put_map(eval->out, found, eval->protocol);
     for (uint32_t i = 2; i < eval->count; i++) {
-        const struct command *command = find_listed(eval->args[i], &part);
+        const struct command *command = find_listed(eval, eval->args[i], &part);
         if (command != NULL && part == NULL) put_docs(eval, command);
         if (command != NULL && part != NULL) put_subcommand_docs(eval, command, part);
     }
@@ -446,10 +472,13 @@ void cmd_command_getkeys(struct eval *eval)
 {
     const bool with_flags = slice_equal_fold(eval->args[1], "getkeysandflags");
     struct buf keys = {0};
-    const char *error = getkeys_find(eval->args + 2, eval->count - 2, &keys);
+    struct slice *args = mem_copy(eval->args + 2, (eval->count - 2) * sizeof *args);
+    args[0] = redis_renames_resolve(eval->core->config->renames, args[0]);
+    const char *error = getkeys_find(args, eval->count - 2, &keys);
     if (error != NULL) {
         eval_error(eval, error);
         buf_close(&keys);
+        mem_free(args);
         return;
     }
     resp_put_array(eval->out, keys.size / sizeof(struct getkeys_key));
@@ -466,6 +495,7 @@ void cmd_command_getkeys(struct eval *eval)
                  true);
     }
     buf_close(&keys);
+    mem_free(args);
 }
 
 /* ---- LIST --------------------------------------------------------------------------------------------------- */
@@ -502,8 +532,8 @@ void cmd_command_list(struct eval *eval)
     }
     if (filter.by_pattern && !eval_pattern_fits(eval, filter.value)) return;
     if (!eval_names_fit(eval, 2)) return;
-    for (uint32_t i = 0; i < command_count(); i++) {
-        const struct command *command = command_at(i);
+    const struct command *command = NULL;
+    for (uint32_t i = 0; (command = next_enabled(eval, &i)) != NULL;) {
         const struct subcommand *part = NULL;
         char name[NAME_SIZE];
         if (passes(eval, &filter, command, NULL, command->name)) {
@@ -523,7 +553,7 @@ void cmd_command_list(struct eval *eval)
 
 void cmd_command_count(struct eval *eval)
 {
-    resp_put_int(eval->out, command_count());
+    resp_put_int(eval->out, count_enabled(eval));
 }
 
 void cmd_command(struct eval *eval)

@@ -3,8 +3,10 @@
 #include <stdio.h>
 #include <strings.h>
 
+#include "node/acl/users.h"
 #include "node/commands/multi/txn.h"
 #include "node/config/config.h"
+#include "node/config/redis_parameters.h"
 #include "node/engine/cluster_options.h"
 #include "node/engine/eval.h"
 #include "node/metrics/shard_reports.h"
@@ -14,7 +16,6 @@
 #include "node/runtime/logger.h"
 #include "node/server/commands/cmd_acl.h"
 #include "node/server/commands/cmd_config_cluster.h"
-#include "node/server/commands/cmd_config_fixed.h"
 #include "node/session/sessions.h"
 #include "node/sharding/global/global.h"
 #include "node/sharding/global/global_options.h"
@@ -26,6 +27,7 @@
 #include "storage/store_space.h"
 
 #define VALUE_SIZE 32u
+#define PAIRS_MAX 512u /* More than there are parameters. */
 
 /* What is no option but bounds clients: shown beside the options, so that errors are no surprise. */
 static const struct {
@@ -75,17 +77,35 @@ static uint32_t get_number(const struct eval *eval, struct buf *pairs, const cha
     return get_text(eval, pairs, name, slice_text(text));
 }
 
-static uint32_t get_fixed(const struct eval *eval, struct buf *pairs)
+static uint32_t get_parameters(const struct eval *eval, struct buf *pairs)
 {
-    struct buf list = {0};
-    const char *value = NULL;
-    uint64_t at = 0;
+    const struct core *core = eval->core;
+    struct buf names = {0};
     uint32_t count = 0;
-    cmd_config_fixed_list(eval->core, &list);
-    for (const char *name; (name = cmd_config_fixed_next(&list, &at, &value)) != NULL;)
-        count += get_text(eval, pairs, name, slice_text(value));
-    buf_close(&list);
+    redis_parameters_list(&core->options->reported, &names);
+    for (uint64_t at = 0; at < names.size; at += strlen((const char *)names.data + at) + 1) {
+        const char *name = (const char *)names.data + at;
+        struct buf value = {0};
+        if (!is_wanted(eval, name)) continue;
+        if (strcmp(name, "cluster-enabled") == 0 && eval->session->mode == CLIENT_MODE_CLUSTER) {
+            buf_text(&value, "yes");
+        } else {
+            redis_parameters_get(core->config, &core->options->reported, slice_text(name), &value);
+        }
+        count += get_text(eval, pairs, name, buf_slice(&value));
+        buf_close(&value);
+    }
+    buf_close(&names);
     return count;
+}
+
+static void get_option(const struct core *core, const char *name, struct buf *value)
+{
+    config_get(core->config, name, value);
+    if (value->size > 0 || strcmp(name, "requirepass") != 0 || core->users->is_single) return;
+    /* In a cluster, CONFIG SET requirepass changes the replicated user. */
+    const struct user *user = users_find_replicated(core->users, slice_text(USER_DEFAULT));
+    if (user != NULL && user->password_count > 0) buf_text(value, CONFIG_HIDDEN);
 }
 
 static bool wants_cluster_option(const struct eval *eval)
@@ -107,7 +127,7 @@ void cmd_config_get(struct eval *eval)
     if (!eval_names_fit(eval, 2)) return;
     if (wants_cluster_option(eval) && !cmd_config_catch_up(eval)) return;
 
-    count += get_fixed(eval, &pairs);
+    count += get_parameters(eval, &pairs);
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
         struct buf value = {0};
         if (cluster_options_row(at)->node_option != NULL) continue;
@@ -124,7 +144,7 @@ void cmd_config_get(struct eval *eval)
     }
     for (uint32_t i = 0; config_option(i) != NULL; i++) {
         struct buf value = {0};
-        config_get(core->config, config_option(i)->name, &value);
+        get_option(core, config_option(i)->name, &value);
         count += get_text(eval, &pairs, config_option(i)->name, buf_slice(&value));
         buf_close(&value);
     }
@@ -139,7 +159,10 @@ void cmd_config_get(struct eval *eval)
 struct settings {
     struct config config;
     bool is_set[CONFIG_OPTIONS_MAX];
-    struct buf fixed; /* cmd_config_fixed.h */
+    struct buf values; /* redis_parameters.h */
+    bool has_parameters;
+    struct user *user; /* The user default with `password`; NULL: requirepass is not set. */
+    struct slice password;
     uint32_t shared_mask;
     struct cluster_value shared[CLUSTER_OPTIONS_COUNT];
 };
@@ -162,18 +185,9 @@ static void refuse_fixed(struct eval *eval, struct slice name, bool is_limit)
                    "read when it starts");
 }
 
-/* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
-static bool is_constant(struct eval *eval, const struct buf *fixed, struct slice name,
-                        struct slice value, bool *ok)
+/* True: it is a limit, and was dealt with; an error sets *@ok to false. */
+static bool is_constant(struct eval *eval, struct slice name, struct slice value, bool *ok)
 {
-    const char *only = cmd_config_fixed_find(fixed, name);
-    if (only != NULL) {
-        *ok = slice_equal(value, slice_text(only)) || slice_equal_fold(value, only);
-        if (!*ok)
-            cmd_config_reject(eval, name,
-                              "can't set immutable config: only this value is supported");
-        return true;
-    }
     for (uint32_t i = 0; i < LIMITS; i++) {
         if (!slice_equal_fold(name, limits[i].name)) continue;
         int64_t number = 0;
@@ -202,6 +216,14 @@ static bool set_option(struct eval *eval, struct slice name, struct slice value,
     CHECK(at < CONFIG_OPTIONS_MAX);
     if (!config_option(at)->is_live) {
         if (is_as_it_is(eval, at, value)) return true; /* Tools send all that they have read. */
+        /* As in Redis, this has no effect without TLS. */
+        if (strcmp(config_option(at)->name, "tls-auth-clients") == 0 &&
+            eval->core->config->tls_cert_file[0] == 0) {
+            struct config *config = &settings->config;
+            const enum err err = config_set_slice(config, name, value, text);
+            config->tls_auth_clients = eval->core->config->tls_auth_clients;
+            return err == OK || cmd_config_reject(eval, name, text);
+        }
         refuse_fixed(eval, name, false);
         return false;
     }
@@ -258,16 +280,59 @@ static bool set_shared(struct eval *eval, struct slice name, struct slice value,
     return true;
 }
 
-/* One pair; false: an error was replied. */
+static bool set_parameter(struct eval *eval, struct slice name, struct slice value,
+                          struct settings *settings)
+{
+    char text[CONFIG_MESSAGE_SIZE];
+    settings->has_parameters = true;
+    return redis_parameters_set(&settings->config, &settings->values, name, value, text) == OK ||
+           cmd_config_reject(eval, name, text);
+}
+
+static bool is_requirepass(struct slice name)
+{
+    return config_find(name) == config_find(slice_text("requirepass"));
+}
+
+/* A tool that writes back what it has read must not make the placeholder the password. */
+static bool is_password(struct eval *eval, struct slice name, struct slice value)
+{
+    return !slice_equal(value, slice_text(CONFIG_HIDDEN)) ||
+           cmd_config_reject(eval, name, "that is the placeholder of CONFIG GET, not a password");
+}
+
+static bool set_password(struct eval *eval, struct slice name, struct slice value,
+                         struct settings *settings)
+{
+    struct buf now = {0};
+    if (!is_password(eval, name, value)) return false;
+    get_option(eval->core, "requirepass", &now);
+    const bool is_same = value.size == 0 && now.size == 0;
+    buf_close(&now);
+    if (is_same && eval->count > 4) return true;
+    if (!eval->core->users->is_single)
+        return cmd_config_reject(eval, name, "in a cluster, set it in a command of its own");
+    if (settings->user != NULL) return cmd_config_reject(eval, name, "duplicate parameter");
+
+    settings->user = cmd_acl_prepare_requirepass(eval, value);
+    settings->password = value;
+    return settings->user != NULL;
+}
+
+/* One pair; false: an error was replied, or the command will be retried. */
 static bool set_one(struct eval *eval, struct slice name, struct slice value,
                     struct settings *settings)
 {
+    char room[24];
     bool ok = true;
+    name = redis_parameters_translate(name, &value, room);
+    if (is_requirepass(name)) return set_password(eval, name, value, settings);
     if (cluster_options_is_committed(name)) return cmd_config_check_committed(eval, name, value);
     if (cluster_options_find(name) < CLUSTER_OPTIONS_COUNT)
         return set_shared(eval, name, value, settings);
-    if (is_constant(eval, &settings->fixed, name, value, &ok)) return ok;
+    if (is_constant(eval, name, value, &ok)) return ok;
     if (config_option(config_find(name)) != NULL) return set_option(eval, name, value, settings);
+    if (redis_parameters_has(name)) return set_parameter(eval, name, value, settings);
     const char *here = config_foreign(name, false);
     if (here == NULL) here = config_foreign(name, true);
     return eval_errorf(eval,
@@ -300,8 +365,9 @@ static void log_names(const struct eval *eval)
 {
     struct buf names = {0};
     for (uint32_t i = 2; i < eval->count; i += 2) {
-        buf_printf(&names, "%s%.*s", i > 2 ? ", " : "", (int)eval->args[i].size,
-                   (const char *)eval->args[i].data);
+        const bool is_ignored = redis_parameters_is_ignored(eval->core->config, eval->args[i]);
+        buf_printf(&names, "%s%.*s%s", i > 2 ? ", " : "", (int)eval->args[i].size,
+                   (const char *)eval->args[i].data, is_ignored ? " (no effect)" : "");
     }
     logger_write(eval->core, CONFIG_INFO, "options_changed", "options changed by a client: %.*s",
                  (int)names.size, (const char *)names.data);
@@ -311,8 +377,7 @@ static void log_names(const struct eval *eval)
 /* False: an option is named twice (an error was replied). */
 static bool are_different(struct eval *eval)
 {
-    /* The loop is bounded: a longer list must contain an unknown or duplicate option, which set_one() rejects. */
-    for (uint32_t i = 4; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
+    for (uint32_t i = 4; i < eval->count; i += 2) {
         const struct slice name = eval->args[i];
         for (uint32_t j = 2; j < i && name.size < 64; j += 2) {
             if (eval->args[j].size != name.size ||
@@ -346,16 +411,24 @@ static bool set_here(struct eval *eval, struct settings *settings)
     }
     for (uint32_t at = 0; at < CONFIG_OPTIONS_MAX; at++)
         if (settings->is_set[at]) option_overrides_note(core, at);
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        if (redis_parameters_has(eval->args[i]))
+            global_options_commit_parameter(core, &settings->config, eval->args[i],
+                                            eval->args[i + 1]);
+    }
+    core->options->reported.size = 0;
+    buf_append(&core->options->reported, settings->values.data, settings->values.size);
     global_options_apply(core, &settings->config);
+    if (settings->user != NULL) cmd_acl_put_requirepass(eval, settings->user, settings->password);
+    settings->user = NULL;
     log_names(eval);
     return true;
 }
 
 static bool sets_cluster_option(const struct eval *eval)
 {
-    /* The loop is bounded as in are_different(). */
-    for (uint32_t i = 2; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
-        if (cluster_options_find(eval->args[i]) < CLUSTER_OPTIONS_COUNT) return true;
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        if (cluster_options_find(cmd_config_name(eval, i)) < CLUSTER_OPTIONS_COUNT) return true;
     }
     return false;
 }
@@ -370,8 +443,13 @@ void cmd_config_set(struct eval *eval)
         eval_error(eval, "ERR wrong number of arguments for 'config|set' command");
         return;
     }
-    if (eval->count == 4 && slice_equal_fold(eval->args[2], "requirepass")) {
-        cmd_acl_set_requirepass(eval, eval->args[3]);
+    if (eval->count > 2 + 2 * PAIRS_MAX) {
+        cmd_config_reject(eval, eval->args[2], "too many parameters");
+        return;
+    }
+    if (eval->count == 4 && is_requirepass(eval->args[2]) && !eval->core->users->is_single) {
+        if (is_password(eval, eval->args[2], eval->args[3]))
+            cmd_acl_set_requirepass(eval, eval->args[3]);
         return;
     }
     /* A new version must exceed the existing ones, whatever the clocks show. */
@@ -380,11 +458,14 @@ void cmd_config_set(struct eval *eval)
 
     struct settings *settings = mem_zero(sizeof *settings);
     settings->config = *eval->core->config;
-    cmd_config_fixed_list(eval->core, &settings->fixed);
+    const struct buf *values = &eval->core->options->reported;
+    buf_append(&settings->values, values->data, values->size);
     const bool is_set = set_here(eval, settings);
-    buf_close(&settings->fixed);
+    const bool is_for_peers = settings->has_parameters && !eval->core->config->is_redis_server;
+    buf_close(&settings->values);
+    user_destroy(settings->user);
     mem_free(settings);
-    if (is_set && is_for_cluster) {
+    if (is_set && (is_for_cluster || is_for_peers)) {
         cmd_config_replicate(eval);
     } else if (is_set) {
         eval_ok(eval);

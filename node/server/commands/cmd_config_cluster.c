@@ -6,6 +6,7 @@
 #include "node/commands/barrier.h"
 #include "node/commands/command.h"
 #include "node/commands/multi/txn.h"
+#include "node/config/redis_parameters.h"
 #include "node/engine/cluster_options.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
@@ -27,6 +28,13 @@ bool cmd_config_reject(struct eval *eval, struct slice name, const char *why)
 {
     return eval_errorf(eval, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
                        name.size < 64 ? (int)name.size : 64, (const char *)name.data, why);
+}
+
+struct slice cmd_config_name(const struct eval *eval, uint32_t at)
+{
+    char room[24];
+    struct slice value = eval->args[at + 1];
+    return redis_parameters_translate(eval->args[at], &value, room);
 }
 
 bool cmd_config_reject_value(struct eval *eval, struct slice name,
@@ -88,6 +96,11 @@ bool cmd_config_check_committed(struct eval *eval, struct slice name, struct sli
     struct cluster_committed values = cluster_options_applied(eval->shard);
     if (!cluster_options_parse(at, value, &values))
         return cmd_config_reject_value(eval, name, cluster_options_row(at));
+    /* An older leader would only report a syntax error. */
+    const struct peer *leader = leader_peer(eval->core);
+    if (budget_is_lrm(values.budget.policy) && leader != NULL &&
+        leader->level < budget_level(values.budget))
+        return cmd_config_reject(eval, name, BUDGET_LRM_TEXT);
     const char *error = forward_error(eval, name);
     return error == NULL || cluster_options_level(eval->shard, &values) == 0 ||
            cmd_config_reject(eval, name, error);
@@ -141,9 +154,10 @@ void cmd_config_change(struct eval *eval)
     }
     const uint8_t level = cluster_options_level(eval->shard, &values);
     if (level != 0) {
-        const char *error = level == WIRE_LEVEL_LARGE    ? "ERR " BUDGET_TOO_OLD_TEXT
-                            : level == WIRE_LEVEL_CHUNKS ? "ERR " TOO_OLD_TEXT
-                                                         : "ERR " UNFINALIZED_TEXT;
+        const char *error = level == WIRE_LEVEL_LARGE             ? "ERR " BUDGET_TOO_OLD_TEXT
+                            : level == WIRE_LEVEL_CHUNKS          ? "ERR " TOO_OLD_TEXT
+                            : budget_is_lrm(values.budget.policy) ? "ERR " BUDGET_LRM_TEXT
+                                                                  : "ERR " UNFINALIZED_TEXT;
         if (!eval_requires_level(eval, level, error)) return;
         cluster_options_commit(eval, &values);
         eviction_note_change(eval->shard);
@@ -157,7 +171,7 @@ void cmd_config_change(struct eval *eval)
 static bool is_stored(const struct eval *eval)
 {
     for (uint32_t i = 2; i < eval->count; i += 2) {
-        const uint32_t at = cluster_options_find(eval->args[i]);
+        const uint32_t at = cluster_options_find(cmd_config_name(eval, i));
         if (at < CLUSTER_OPTIONS_COUNT && (eval->core->options->unstored >> at & 1) != 0 &&
             cluster_options_stored(eval->shard, at).version < eval->session->head.acks.index)
             return false;
@@ -180,6 +194,17 @@ bool cmd_config_is_replicating(const struct eval *eval)
     return eval->session->head.acks.until_ms != 0;
 }
 
+static void encode_parameters(const struct eval *eval, struct buf *body)
+{
+    for (uint32_t at = 2; at < eval->count; at += 2) {
+        const struct slice name = eval->args[at], value = eval->args[at + 1];
+        const bool is_hidden = redis_parameters_is_secret(name) && value.size > 0;
+        if (redis_parameters_has(name))
+            cluster_options_encode_parameter(name, is_hidden ? slice_text(CONFIG_HIDDEN) : value,
+                                             body);
+    }
+}
+
 void cmd_config_replicate(struct eval *eval)
 {
     struct core *core = eval->core;
@@ -187,6 +212,7 @@ void cmd_config_replicate(struct eval *eval)
     struct buf body = {0};
     if (!fanout_has_begun(eval)) {
         global_options_encode(core, has_committed(eval), &body);
+        encode_parameters(eval, &body);
         if (fanout_may_wait(eval)) begin_wait(core, wait);
     }
     /* A node that does not reply gets the values from the log. */

@@ -16,6 +16,9 @@ bool cmd_config_reject(struct eval *eval, struct slice name, const char *why);
 bool cmd_config_reject_value(struct eval *eval, struct slice name,
                              const struct cluster_option *option);
 
+/* Returns the name in argument @at of CONFIG SET, or the option that it stands for. */
+struct slice cmd_config_name(const struct eval *eval, uint32_t at);
+
 /* Waits, for a bounded time, until this node has the cluster's options. False: eval.is_later is set. */
 bool cmd_config_catch_up(struct eval *eval);
 /* The same, but also asks the reachable nodes, since this node's log may lag or have no leader. */

@@ -10,6 +10,9 @@
 #include "node/commands/catalog.h"
 #include "node/config/exposure.h"
 #include "node/metadata/bootstrap/identity.h"
+#include "node/runtime/context.h"
+#include "node/server/commands/cmd_acl.h"
+#include "node/server/host/host_acl_file.h"
 #include "node/server/host/host_audit_log.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_hash.h"
@@ -18,6 +21,7 @@
 #include "node/server/host/host_options.h"
 #include "node/server/host/host_work.h"
 #include "storage/base/check.h"
+#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 static struct {
@@ -27,15 +31,19 @@ static struct {
     bool may_be_exempt;
     bool is_open;                        /* known to be open even before the log is read */
     uint64_t read_count, applied_number; /* See host_auth_file.number. */
+    uint64_t saved_number;               /* Likewise, of the last write that succeeded. */
+    uint64_t text_hash;                  /* Of the text that was last applied or written. */
     /* Validated before the core starts, and then applied. A pipe cannot be read twice. */
     struct host_auth_file first_file;
 } auth;
 
-/* The read for ACL LOAD. There is one at a time, so that a hung file costs one thread. */
+/* The read for ACL LOAD, or the write for ACL SAVE. There is one at a time, so that they stay in order and a hung file
+ * costs one thread. */
 static struct {
     struct host_work work;
     struct host_auth_file file;
-    bool is_held;      /* The file is being read, or waits for a command to apply it. */
+    bool is_write;
+    bool is_held;      /* The work is in progress, or waits for a command to take its result. */
     bool is_unclaimed; /* It already waited at the last host_auth_tick(). */
 } load;
 
@@ -44,7 +52,8 @@ static struct {
 static bool is_secret_flag(struct slice name)
 {
     return config_is_secret(name) || slice_equal_fold(name, "user") ||
-           slice_equal_fold(name, "masterauth") || slice_equal_fold(name, "primaryauth") ||
+           slice_equal_fold(name, "rename-command") || slice_equal_fold(name, "masterauth") ||
+           slice_equal_fold(name, "primaryauth") ||
            slice_equal_fold(name, "tls-client-key-file-pass");
 }
 
@@ -106,7 +115,8 @@ void host_auth_read_file(struct host_auth_file *file)
 {
     buf_append(&file->text, auth.user_lines.data, auth.user_lines.size);
     if (file->path[0] != 0)
-        file->err = host_options_read("aclfile", file->path, &file->text, file->reason);
+        file->err = host_options_read("aclfile", file->path, USERS_FILE_SIZE_MAX, &file->text,
+                                      file->reason);
 }
 
 static void close_file(struct host_auth_file *file)
@@ -115,21 +125,28 @@ static void close_file(struct host_auth_file *file)
     buf_close(&file->text);
 }
 
+static uint64_t hash_of(const struct host_auth_file *file)
+{
+    return hash64(file->text.size > 0 ? (const void *)file->text.data : "", file->text.size);
+}
+
 /* Loads the users into the core, or into @users for validation. */
 static enum err apply_file(struct host_auth_file *file, struct users *users, char *message)
 {
     if (file->err != OK) return err_say(file->err, message, "%s", file->reason);
     if (file->number < auth.applied_number)
         return err_say(ERR_AGAIN, message,
-                       "aclfile: ACL LOAD has overtaken this read: send SIGHUP again");
+                       "aclfile: ACL LOAD or SAVE has overtaken this read: send SIGHUP again");
 
     const struct slice text = buf_slice(&file->text);
     const enum err err = users != NULL
                              ? users_configure(users, text, auth.config->requirepass, file->reason)
-                             : core_configure_users(auth.core, text, file->reason);
+                         : file == &load.file ? cmd_acl_apply_file(auth.core, text, file->reason)
+                                              : core_configure_users(auth.core, text, file->reason);
     if (err != OK)
         return err_say(err, message, "%s%.200s: %s", source_of_users(), file->path, file->reason);
     auth.applied_number = file->number;
+    auth.text_hash = hash_of(file);
     return OK;
 }
 
@@ -139,7 +156,9 @@ static enum err validate_users(bool *is_open, char *message)
     struct users users;
     struct catalog *catalog = mem_zero(sizeof *catalog);
     catalog_init(catalog);
+    catalog->words.grants_channels = auth.config->grants_channels;
     users_init(&users, &catalog->words);
+    users.is_single = auth.config->is_redis_server;
     host_auth_prepare_file(&auth.first_file);
     host_auth_read_file(&auth.first_file);
     const enum err err = apply_file(&auth.first_file, &users, message);
@@ -154,37 +173,88 @@ static void run_load(void *file)
     host_auth_read_file(file);
 }
 
-static void release_load(void)
+static void run_save(void *context)
 {
-    close_file(&load.file);
-    load.is_held = load.is_unclaimed = false;
+    struct host_auth_file *file = context;
+    file->err = host_acl_file_write(file->path, buf_slice(&file->text), file->reason);
 }
 
-/* A ticket is the number of the first read that begins after the command. Only a waiting command applies a read, so
- * one that has timed out or lost its client changes nothing later, and the audit log has every change. */
-static enum err load_users(void *context, uint64_t *ticket, char *message)
+static void release_load(void)
 {
-    const struct host_net *net = context;
-    if (*ticket == 0) *ticket = auth.read_count + 1;
-    if (auth.applied_number >= *ticket) return OK;
-
-    if (load.is_held && load.work.has_run) {
-        /* SIGHUP may have changed the option meanwhile. */
-        const bool is_current = load.file.number >= *ticket &&
-                                strcmp(load.file.path, auth.config->acl_file) == 0;
-        const bool is_applied = is_current && apply_file(&load.file, NULL, message) == OK;
-        release_load();
-        if (is_current) return is_applied ? OK : ERR_INVALID;
+    if (load.is_write && load.file.err == OK) {
+        auth.saved_number = load.file.number;
+        auth.applied_number = auth.read_count + 1; /* A read by now may have seen the old file. */
+        auth.text_hash = hash_of(&load.file);
     }
-    if (load.work.is_pending) return ERR_AGAIN;
+    close_file(&load.file);
+    load.is_held = load.is_unclaimed = load.is_write = false;
+}
 
+/* Returns ERR_AGAIN if the work has begun. */
+static enum err start_work(const struct host_net *net, bool is_write, char *message)
+{
     CHECK(!load.is_held);
     host_auth_prepare_file(&load.file);
-    load.work = (struct host_work){.name = "ACL LOAD", .run = run_load, .context = &load.file};
+    if (is_write && users_print(auth.core->users, &load.file.text, load.file.reason) != OK) {
+        close_file(&load.file);
+        return err_say(ERR_INVALID, message,
+                       "aclfile is unchanged, because it could not be loaded again; in ACL LIST, "
+                       "see %.300s",
+                       load.file.reason);
+    }
+    load.work = (struct host_work){.name = is_write ? "ACL SAVE" : "ACL LOAD",
+                                   .run = is_write ? run_save : run_load,
+                                   .context = &load.file};
     load.is_held = host_work_start(&load.work, net->loop);
+    load.is_write = is_write && load.is_held;
     if (load.is_held) return ERR_AGAIN;
+    close_file(&load.file);
     return err_say(ERR_FULL, message,
-                   "no thread could be started to read aclfile, so the users are unchanged: retry");
+                   "no thread could be started for aclfile, so nothing has changed: retry");
+}
+
+/* Ends work that has run. Returns ERR_AGAIN unless it was what this command needs. */
+static enum err take_result(uint64_t ticket, bool is_write, char *message)
+{
+    /* SIGHUP may have changed the option meanwhile. */
+    const bool is_current = load.file.number >= ticket && load.is_write == is_write &&
+                            strcmp(load.file.path, auth.config->acl_file) == 0;
+    enum err err = is_current ? OK : ERR_AGAIN;
+    if (is_current && is_write && load.file.err != OK) {
+        err = err_say(ERR_IO, message, "There was an error trying to save the ACLs: %.400s",
+                      load.file.reason);
+    }
+    if (is_current && !is_write && apply_file(&load.file, NULL, message) != OK) err = ERR_INVALID;
+    release_load();
+    return err;
+}
+
+/* A ticket is the number of the first work that begins after the command. Only a waiting command applies a read, so
+ * one that has timed out or lost its client changes nothing later, and the audit log has every change. */
+static enum err use_file(const struct host_net *net, uint64_t *ticket, bool is_write, char *message)
+{
+    if (*ticket == 0) *ticket = auth.read_count + 1;
+    if (is_write && auth.saved_number >= *ticket) return OK;
+    /* In redis-server mode, SIGHUP does less than ACL LOAD. */
+    if (!is_write && auth.applied_number >= *ticket && !auth.config->is_redis_server) return OK;
+
+    if (load.is_held && load.work.has_run) {
+        /* A command of the other kind may be waiting for the result. If not, host_auth_tick() drops it. */
+        if (load.is_write != is_write && !load.is_unclaimed) return ERR_AGAIN;
+        const enum err err = take_result(*ticket, is_write, message);
+        if (err != ERR_AGAIN) return err;
+    }
+    return load.work.is_pending ? ERR_AGAIN : start_work(net, is_write, message);
+}
+
+static enum err load_users(void *context, uint64_t *ticket, char *message)
+{
+    return use_file(context, ticket, false, message);
+}
+
+static enum err save_users(void *context, uint64_t *ticket, char *message)
+{
+    return use_file(context, ticket, true, message);
 }
 
 void host_auth_tick(void)
@@ -203,7 +273,10 @@ bool host_auth_reload(const struct config *fresh, struct host_auth_file *file)
         memcpy(config->acl_file, fresh->acl_file, sizeof config->acl_file);
         protect_secret_options(config);
     }
-    const enum err err = apply_file(file, NULL, message);
+    /* Redis ignores SIGHUP, so one that is meant for certificates or logs must not undo ACL SETUSER. */
+    const bool is_skipped = config->is_redis_server && file->err == OK &&
+                            (hash_of(file) == auth.text_hash || load.is_write);
+    const enum err err = is_skipped ? OK : apply_file(file, NULL, message);
     close_file(file);
     if (err != OK) host_log_printf(3, "users_refused", "%s; the users are unchanged", message);
     audit_log_command(auth.core, NULL, "config", &cause, 1,
@@ -231,6 +304,7 @@ void host_auth_bind(struct net *net)
     net->random = random_bytes;
     net->keep_secret = disable_dumps;
     net->load_users = load_users;
+    net->save_users = save_users;
 }
 
 /* ---- startup ---------------------------------------------------------------------------------------------- */
@@ -286,6 +360,19 @@ enum err host_auth_listen(uint32_t public_listeners, char *message)
     return check_exposure(auth.is_open, message);
 }
 
+static void warn_of_stored_users(const struct users_table *stored)
+{
+    struct buf names = {0};
+    for (uint32_t i = 0; i < stored->count && names.size < 256; i++)
+        buf_printf(&names, " %s", stored->list[i]->name);
+    host_log_printf(2, "users_stored",
+                    "the data directory has %u users, which stay in force unless the configuration "
+                    "defines them; move them to aclfile with ACL SAVE, or see "
+                    "docs/reference/redis-server.md:%.*s",
+                    stored->count, (int)names.size, (const char *)names.data);
+    buf_close(&names);
+}
+
 enum err host_auth_start(struct core *core, struct disk *disk, char *message)
 {
     auth.core = core;
@@ -298,6 +385,8 @@ enum err host_auth_start(struct core *core, struct disk *disk, char *message)
         exposure_guard(disk) == ERR_IO) {
         return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
     }
+    if (err == OK && core->users->is_single && core->users->logged.count > 0)
+        warn_of_stored_users(&core->users->logged);
     if (err == OK && auth.config->acl_file[0] != 0 && core_is_open(core)) {
         host_log_line(2, "exposed",
                       "aclfile: any client can connect as the user default; add the line `user "

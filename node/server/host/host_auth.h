@@ -25,7 +25,7 @@ enum err host_auth_start(struct core *core, struct disk *disk, char *message);
 /* Call every few seconds. Wipes the passwords that were read for an ACL LOAD that no longer waits. */
 void host_auth_tick(void);
 
-/* One read of aclfile. */
+/* One read or write of aclfile. */
 struct host_auth_file {
     char path[sizeof((struct config *)0)->acl_file];
     uint64_t number; /* Orders the reads, so that a slow one does not undo a later one. */

@@ -25,7 +25,8 @@
 
 /* ---- the file ------------------------------------------------------------------------------------------- */
 
-enum err host_options_read(const char *option, const char *path, struct buf *text, char *message)
+enum err host_options_read(const char *option, const char *path, uint64_t size_max,
+                           struct buf *text, char *message)
 {
     const int file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (file < 0) {
@@ -46,7 +47,7 @@ enum err host_options_read(const char *option, const char *path, struct buf *tex
         if (got < 0 && errno == EINTR) continue;
         if (got == 0) break;
         text->size += got > 0 ? (uint64_t)got : 0;
-        if (got > 0 && text->size <= FILE_SIZE_MAX) continue;
+        if (got > 0 && text->size <= size_max) continue;
         err = ERR_INVALID;
         SAY("%s: cannot read %s: %s", option, path, got < 0 ? strerror(errno) : "it is too long");
         break;
@@ -252,7 +253,7 @@ enum err host_options_load(struct host_options *options, struct config *config, 
     if (gethostname(host, sizeof host - 1) != 0) host[0] = 0;
     enum err err = find_special(options, &file, message);
     if (err != OK || options->wish != HOST_ACTION_RUN) return err;
-    if (file != NULL) err = host_options_read("config", file, &text, message);
+    if (file != NULL) err = host_options_read("config", file, FILE_SIZE_MAX, &text, message);
     /* Defaults depend on memory-limit, so that option causes a second pass. */
     for (uint64_t option = 0; err == OK; option = config->memory_limit) {
         config_defaults(config, host);
@@ -273,7 +274,7 @@ enum err host_options_load(struct host_options *options, struct config *config, 
 static void load_lines(struct config *config, const char *path, char *message)
 {
     struct buf bytes = {0};
-    if (host_options_read("config", path, &bytes, message) == OK) {
+    if (host_options_read("config", path, FILE_SIZE_MAX, &bytes, message) == OK) {
         for (uint64_t at = 0, end = 0; at < bytes.size; at = ++end) {
             while (end < bytes.size && bytes.data[end] != '\n') end++;
             (void)config_set_file(config, slice_of(bytes.data + at, end - at), message);

@@ -36,7 +36,8 @@ enum err host_options_environment(struct config *config, char *message);
 void host_options_adopt_name(struct config *config);
 
 /* Appends the file that @option names. Errors as above. */
-enum err host_options_read(const char *option, const char *path, struct buf *text, char *message);
+enum err host_options_read(const char *option, const char *path, uint64_t size_max,
+                           struct buf *text, char *message);
 
 /* What is wished for instead of a node, to standard output. */
 void host_options_print(enum host_action wish);

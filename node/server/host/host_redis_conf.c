@@ -6,7 +6,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/commands/catalog.h"
+#include "node/commands/command.h"
 #include "node/config/config_memory.h"
+#include "node/config/redis_renames.h"
 #include "node/server/host/host_memory.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
@@ -149,6 +152,28 @@ static enum err load_directives(const struct host_options *options, struct redis
     return err;
 }
 
+/* As in Redis. With a misspelled name, the command would stay available. Those that only Redis has are accepted. */
+static enum err check_renames(struct slice renames, char *message)
+{
+    struct catalog *catalog = mem_zero(sizeof *catalog);
+    struct slice rest = renames;
+    enum err err = OK;
+    catalog_init(catalog);
+    for (struct redis_rename rename; err == OK && redis_renames_next(&rest, &rename);) {
+        const char *original = (const char *)rename.original.data;
+        if (command_find(rename.original) == NULL &&
+            (strchr(original, '|') != NULL || !catalog->words.missing(rename.original))) {
+            err = err_say(ERR_INVALID, message, REDIS_RENAMES_UNKNOWN_TEXT ": %.64s", original);
+        } else if (command_find(rename.name) != NULL &&
+                   !redis_renames_has(renames, rename.name, NULL)) {
+            err = err_say(ERR_INVALID, message, "rename-command %.64s: " REDIS_RENAMES_TAKEN_TEXT,
+                          original);
+        }
+    }
+    mem_free(catalog);
+    return err;
+}
+
 enum err host_redis_conf_load(const struct host_options *options, struct redis_conf *conf,
                               struct config *config, char *message)
 {
@@ -161,6 +186,7 @@ enum err host_redis_conf_load(const struct host_options *options, struct redis_c
     }
     enum err err = host_options_environment(config, message);
     if (err == OK) err = load_directives(options, conf, message);
+    if (err == OK) err = check_renames(config->renames, message);
     if (err != OK) return err;
     config_refit_memory(config, host_memory_limit("", config->memory_limit));
     err = redis_conf_finish(conf, message);

@@ -197,7 +197,7 @@ void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsig
     const int file = host_socket_handle(socket);
     /* These options are not needed for correctness, so failures are ignored. */
     (void)uv_tcp_nodelay(&socket->tcp, 1);
-    (void)uv_tcp_keepalive(&socket->tcp, 1, keepalive_s);
+    (void)uv_tcp_keepalive(&socket->tcp, keepalive_s > 0, keepalive_s);
     if (give_up_ms == 0 || file < 0) return;
     (void)setsockopt(file, IPPROTO_TCP, TCP_USER_TIMEOUT, &give_up_ms, sizeof give_up_ms);
     /* Keep unsent data in user space, so that a heartbeat queues behind little data on a slow network. */

@@ -291,7 +291,7 @@ static enum err check_member(const struct host_trust *trust, const struct host_t
                    path, X509_verify_cert_error_string(result));
 }
 
-static bool set_up(SSL_CTX *context, bool is_peer)
+static bool set_up(SSL_CTX *context, const struct host_trust_files *files)
 {
     (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
                                            SSL_OP_NO_TICKET | SSL_OP_CIPHER_SERVER_PREFERENCE |
@@ -302,7 +302,8 @@ static bool set_up(SSL_CTX *context, bool is_peer)
     if (SSL_CTX_get_security_level(context) < 2) SSL_CTX_set_security_level(context, 2);
     /* An intermediate CA can be trusted without trusting everything else that its root has signed. */
     return X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN) == 1 &&
-           SSL_CTX_set_min_proto_version(context, is_peer ? TLS1_3_VERSION : TLS1_2_VERSION) == 1 &&
+           SSL_CTX_set_min_proto_version(context, files->version_min) == 1 &&
+           SSL_CTX_set_max_proto_version(context, files->version_max) == 1 &&
            SSL_CTX_set_cipher_list(context, CIPHERS_1_2) == 1 &&
            SSL_CTX_set_ciphersuites(context, CIPHERS_1_3) == 1 &&
            SSL_CTX_set1_groups_list(context, (char[]){GROUPS}) == 1 &&
@@ -318,12 +319,15 @@ struct host_trust_files host_trust_files(const struct config *config, bool is_pe
                       config->peer_crl_file},
             .token = config->cluster_token,
             .member = config->name,
+            .version_min = TLS1_3_VERSION,
         };
     }
     return (struct host_trust_files){
         .options = {"tls-cert-file", "tls-key-file", "tls-ca-cert-file", "tls-crl-file"},
         .paths = {config->tls_cert_file, config->tls_key_file, config->tls_ca_file,
                   config->tls_crl_file},
+        .version_min = config->rejects_tls_1_2 ? TLS1_3_VERSION : TLS1_2_VERSION,
+        .version_max = config->rejects_tls_1_3 ? TLS1_2_VERSION : 0,
     };
 }
 
@@ -335,7 +339,7 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
                                  .lists = sk_X509_CRL_new_null(),
                                  .token = files->token,
                                  .end_s = UINT64_MAX};
-    if (trust->context == NULL || !set_up(trust->context, files->token != NULL)) {
+    if (trust->context == NULL || !set_up(trust->context, files)) {
         err = err_say(ERR_INVALID, message, "%s: OpenSSL cannot be set up: %s",
                       files->options[HOST_TRUST_CERT], host_trust_reason());
     }

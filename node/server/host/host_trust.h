@@ -29,6 +29,7 @@ struct host_trust_files {
     const char *options[HOST_TRUST_PARTS];
     const char *paths[HOST_TRUST_PARTS]; /* empty: not set */
     const char *token, *member;          /* this node's identity; NULL: the files are for clients */
+    int version_min, version_max;        /* of TLS, as OpenSSL numbers them; 0: the newest */
 };
 
 struct host_trust {

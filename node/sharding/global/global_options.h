@@ -3,7 +3,8 @@
  *
  * A node applies a value as soon as it learns it, from a client, a peer or the log. While it is newer than its log,
  * the leader stores it, and any other node sends it again periodically. The body of FANOUT_OPTIONS is a u8 that is 1 if
- * a committed option is about to change, and the result of cluster_options_encode(). */
+ * a committed option is about to change, and the result of cluster_options_encode(). It may also have other
+ * parameters of Redis, which are sent only once and never stored. */
 #ifndef KV_SHARDING_GLOBAL_GLOBAL_OPTIONS_H
 #define KV_SHARDING_GLOBAL_GLOBAL_OPTIONS_H
 
@@ -17,6 +18,11 @@ struct core;
 void global_options_apply(struct core *core, const struct config *fresh);
 /* CONFIG RESETSTAT for one core. */
 void global_options_reset_stats(struct core *core);
+
+/* Core 0: puts in force what redis_parameters_set() has made of a copy of the options. Call global_options_apply()
+ * next. */
+void global_options_commit_parameter(struct core *core, const struct config *changed,
+                                     struct slice name, struct slice value);
 
 /* ---- shared options, in core 0 ---- */
 

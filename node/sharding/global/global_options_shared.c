@@ -1,6 +1,9 @@
 /* global_options_shared.c - replicates the shared options. See global_options.h. */
 #include <stdio.h>
 
+#include "node/commands/catalog.h"
+#include "node/config/redis_conf.h"
+#include "node/config/redis_parameters.h"
 #include "node/engine/cluster_options.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
@@ -11,6 +14,7 @@
 #include "node/runtime/logger.h"
 #include "node/sharding/global/global_options.h"
 #include "node/sharding/global/option_edits.h"
+#include "node/sharding/global/option_overrides.h"
 #include "storage/base/mem.h"
 
 #define RESEND_MS 500u
@@ -18,7 +22,32 @@
 
 void global_options_init(struct core *core)
 {
+    const struct redis_conf *conf = core->config->redis;
     option_edits_read(core->config, &core->options->configured);
+    if (conf != NULL) buf_append(&core->options->reported, conf->values.data, conf->values.size);
+}
+
+void global_options_commit_parameter(struct core *core, const struct config *changed,
+                                     struct slice name, struct slice value)
+{
+    if (changed->log_level != core->config->log_level)
+        option_overrides_note(core, config_find(slice_text("log-level")));
+    redis_parameters_commit(core->config, changed, name, value);
+    core->catalog->words.grants_channels = core->config->grants_channels;
+}
+
+/* This node skips what does not fit it, such as the sender's port. */
+static void receive_parameters(struct core *core, struct reader list)
+{
+    char message[CONFIG_MESSAGE_SIZE];
+    for (struct slice name, value; cluster_options_next_parameter(&list, &name, &value);) {
+        struct config *changed = mem_copy(core->config, sizeof *changed);
+        if (redis_parameters_set(changed, &core->options->reported, name, value, message) == OK) {
+            global_options_commit_parameter(core, changed, name, value);
+            global_options_apply(core, changed);
+        }
+        mem_free(changed);
+    }
 }
 
 static void mark_unstored(struct core *core, uint32_t mask)
@@ -132,6 +161,7 @@ void global_options_encode(const struct core *core, bool announces_commit, struc
 void global_options_receive(struct core *core, struct reader *body)
 {
     if (reader_u8(body) != 0) core->options->catch_up_until_ms = core->now_ms + CATCH_UP_MS;
+    if (!body->bad) receive_parameters(core, *body);
     global_options_merge(core, body);
 }
 
@@ -179,7 +209,7 @@ static void reset_budget(struct core *core)
 
     options->is_resetting = !budget_equal(cluster_options_applied(shard).budget,
                                           options->initial_budget) &&
-                            cluster_version_use(shard, WIRE_LEVEL_LARGE);
+                            cluster_version_use(shard, budget_level(options->initial_budget));
     if (!options->is_resetting) return;
     budget_store_initial(shard, options->initial_budget);
     eviction_note_change(shard);

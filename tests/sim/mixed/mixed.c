@@ -209,6 +209,13 @@ static void set_up_cluster(struct mixed *mixed)
         (void)set_up(mixed, &line);
         buf_text(&line, "CONFIG SET data-layout compact");
         (void)set_up(mixed, &line);
+        /* These policies need that version too. They may evict the same keys as the ones they replace. */
+        for (uint32_t i = 0; i < MIXED_DATABASES; i++) {
+            const char *policy = features->policies[i];
+            if (policy == NULL || strstr(policy, "-lru") == NULL) continue;
+            buf_printf(&line, "KV.BUDGET %u POLICY %.*sm", i, (int)strlen(policy) - 1, policy);
+            (void)set_up(mixed, &line);
+        }
     }
     for (uint32_t i = 0; i < 2 * MIXED_DATABASES && (features->families >> FAMILY_SEARCH & 1);
          i++) {
