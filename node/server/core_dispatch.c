@@ -12,6 +12,7 @@
 #include "node/commands/getkeys.h"
 #include "node/commands/multi/txn.h"
 #include "node/commands/ranges/query.h"
+#include "node/commands/renamed.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
@@ -833,6 +834,9 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
         count -= RELAY_WRAP_COUNT;
         command = call_find_command(session, args[0]);
     }
+    if (core->config->renames.size > 0 && !session_is_trusted(session) &&
+        renamed_translate(core->config->renames, args, count, &command, &core->successor))
+        return CORE_EXEC;
     const struct call call = {.command = command, .args = args, .count = count, .request = request};
     const uint64_t end = session_end(session);
     struct commandstats_row *row = commandstats_row(commandstats, call.command);

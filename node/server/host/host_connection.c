@@ -12,7 +12,6 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define KEEPALIVE_S 60u
 /* Not a power of two, or the reads would compete for the same cache lines. */
 #define BATCH_READ_SIZE 8000u
 #define BATCH_WRITE_SIZE (8u * KIB) /* copying more costs as much as the system call */
@@ -706,8 +705,10 @@ static struct host_connection *create(struct host_net *net, enum host_port port_
 static void begin(struct host_connection *connection, enum config_listener kind,
                   struct host_tls_accept *tls_accept)
 {
-    host_socket_options(&connection->socket, KEEPALIVE_S,
-                        connection->port_kind == HOST_PORT_LINK ? HOST_PEER_GIVE_UP_MS : 0);
+    const bool is_link = connection->port_kind == HOST_PORT_LINK;
+    host_socket_options(&connection->socket,
+                        is_link ? CONFIG_KEEPALIVE_S : connection->net->config->keepalive_s,
+                        is_link ? HOST_PEER_GIVE_UP_MS : 0);
     list_append(&connection->net->open, &connection->all);
     if (connection->port_kind != HOST_PORT_LINK) host_buffers_add(connection);
     host_socket_save_remote(&connection->socket);

@@ -290,6 +290,7 @@ struct script_host eval_script_host(struct eval_script_run *run)
                                 .call = call,
                                 .check = check,
                                 .log = buffer_log_line,
+                                .renames = shard->config->renames,
                                 .memory_max = shard->config->script_memory_size,
                                 .reply_size_max = limit < forward_max ? limit : forward_max,
                                 .seed = shard_random(shard)};
