@@ -39,7 +39,7 @@ class RedisCli(unittest.TestCase):
             self.assertEqual("1", self.cli(two, "dbsize"))
             self.assertEqual("2", self.cli(one, "-n", "3", "lpush", "a", "b", "c"))
             self.assertRegex(self.cli(two, "-n", "3", "--bigkeys"), r"Biggest +list found .*a.* has 2 items")
-            self.assertIn("ERR unknown command", self.cli(one, "replicaof", "no", "one"))
+            self.assertIn("ERR unknown command", self.cli(one, "pfselftest"))
 
     def test_memkeys_finds_the_largest_key_of_each_type(self):
         with Cluster() as cluster, cluster.followers()[0].client() as client:
