@@ -32,7 +32,8 @@ enum kv_key_type {
     KV_KEY_ZSET,
     KV_KEY_HASH,
     KV_KEY_STREAM,
-    KV_KEY_JSON /* Not a collection: the kv_value has the document's text. */
+    KV_KEY_JSON, /* Not a collection: the kv_value has the document's text. */
+    KV_KEY_BLOOM /* A Bloom filter. Its value is empty, and the count of a row is that of its items. */
 };
 enum kv_end { KV_LEFT, KV_RIGHT };
 
@@ -74,7 +75,8 @@ struct kv_collection {
     struct kv_elements elements;
 };
 
-/* Returns the name that TYPE uses: "string", "list", "set", "zset", "hash", "stream" or "ReJSON-RL"; never NULL. */
+/* Returns the name that TYPE uses: "string", "list", "set", "zset", "hash", "stream", "ReJSON-RL" or "MBbloom--";
+ * never NULL. */
 KV_API const char *kv_key_type_name(enum kv_key_type type);
 /* Like kv_get(), but reads a key of any type with all its elements, as of @revision (0: now).
  * KV_ERR_NOT_FOUND: the key did not exist then. KV_ERR_COMPACTED: the revision is no longer retained. */

@@ -4,16 +4,16 @@
 #define RETAINED_SIZE_MAX (1024u * 1024u)
 
 /* The collection fields of a row, starting at its type. A row of a range ends after the count. The row of a JSON
- * document has the type "string", which release 0.3 understands, and ends with its actual type. */
+ * document or a Bloom filter has the type "string", which release 0.3 understands, and ends with its actual type. */
 enum { AT_TYPE, AT_COUNT, AT_EVENTS, AT_EXTENT, AT_ELEMENTS, AT_ACTUAL_TYPE = AT_EVENTS };
 
-static const char *const type_names[] = {"string", "list",   "set",       "zset",
-                                         "hash",   "stream", "ReJSON-RL", NULL};
+static const char *const type_names[] = {"string", "list",      "set",       "zset", "hash",
+                                         "stream", "ReJSON-RL", "MBbloom--", NULL};
 static const char *const extent_names[] = {"untold", "whole", "changes", NULL};
 
 const char *kv_key_type_name(enum kv_key_type type)
 {
-    return (unsigned)type <= KV_KEY_JSON ? type_names[type] : "no_such_type";
+    return (unsigned)type <= KV_KEY_BLOOM ? type_names[type] : "no_such_type";
 }
 
 /* Returns the index of @reply among @names, or -1. */

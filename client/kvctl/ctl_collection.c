@@ -77,6 +77,7 @@ void ctl_json_content(struct kv_bytes value, const struct kv_collection *collect
         ctl_json_uint("omitted_bytes", collection->count);
         return;
     }
+    if (collection->type == KV_KEY_BLOOM) return;
     if (!ctl_has_elements(collection)) {
         ctl_json_bytes("value", value);
         return;
@@ -117,6 +118,10 @@ size_t ctl_put_content(struct kv_bytes value, const struct kv_collection *collec
 {
     if (ctl_is_omitted(collection)) {
         (void)printf("(string of %" PRIu64 " bytes, omitted)", collection->count);
+        return 1;
+    }
+    if (collection->type == KV_KEY_BLOOM) {
+        (void)fputs("(Bloom filter)", stdout);
         return 1;
     }
     if (!ctl_has_elements(collection)) {

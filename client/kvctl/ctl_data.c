@@ -58,6 +58,11 @@ enum ctl_exit ctl_get(struct ctl *ctl, const struct ctl_args *args)
     }
     if (err != KV_OK) return ctl_failed(ctl, err);
     const struct kv_bytes bytes = kv_bytes_of(value.data, value.size);
+    if (collection.type == KV_KEY_BLOOM && (ctl_is_given(args, CTL_RAW) || !ctl->json)) {
+        return ctl_complain(ctl, CTL_REFUSED, "failed",
+                            "the key holds a Bloom filter, which has no value to print; use "
+                            "BF.INFO or BF.EXISTS");
+    }
     if (ctl_is_given(args, CTL_RAW) && ctl_has_elements(&collection)) {
         return ctl_complain(ctl, CTL_REFUSED, "failed",
                             "--raw is for strings, and the key holds a %s; -o json has every byte",

@@ -25,7 +25,7 @@ enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args);
 
 static inline bool ctl_has_elements(const struct kv_collection *collection)
 {
-    return collection->type != KV_KEY_STRING && collection->type != KV_KEY_JSON;
+    return collection->type != KV_KEY_STRING && collection->type < KV_KEY_JSON;
 }
 /* True for a string that was too long to be sent. */
 static inline bool ctl_is_omitted(const struct kv_collection *collection)

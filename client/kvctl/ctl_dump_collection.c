@@ -282,11 +282,12 @@ void ctl_dump_metadata(struct ctl_dump *dump, uint64_t offset, enum key_type typ
     struct element element;
     bool is_valid = type < KEY_TYPES && metadata_decode(value, &metadata);
     if (is_valid) put_head(dump, &metadata);
-    if (is_valid && type == KEY_CHUNKED_STRING) {
+    if (is_valid && key_type_has_chunks(type)) {
         ctl_dump_number(dump, "string_bytes", metadata.string_size);
         ctl_dump_number(dump, "chunk_bytes", metadata.chunk_size);
         ctl_dump_number(dump, "bits_set", metadata.bit_count);
-        is_valid = string_chunk_metadata(value, &metadata);
+        if (type == KEY_BLOOM) ctl_dump_number(dump, "items", metadata.added_count);
+        is_valid = string_chunk_metadata_of(type, value, &metadata);
     }
     ctl_dump_end(dump);
     for (uint64_t i = 0; is_valid && (metadata.flags & METADATA_SUBKEYS) == 0 && i < metadata.count;

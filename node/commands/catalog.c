@@ -12,7 +12,7 @@
 /* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
  * names are rejected: with a misspelled -flushall, a user would keep that command. */
 #define FOREIGN_NAMES                                                                              \
-    "@array @bloom @cms @cuckoo @tdigest @timeseries @topk @vectorset "                            \
+    "@array @cms @cuckoo @tdigest @timeseries @topk @vectorset "                                   \
     "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget "   \
     "armset arnext arop arring arscan arseek arset clusterscan commandlog hotkeys "                \
     "trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem "      \

@@ -25,6 +25,7 @@ static const struct {
     {"bitmap", "Bitmaps", "A bitmap is a string. Bit 0 is the highest bit of its first byte."},
     {"hyperloglog", "HyperLogLogs",
      "A HyperLogLog is a string in Redis' format that estimates the number of distinct values."},
+    {"bloom", "Bloom filters", "See [Bloom filters](bloom-filters.md) for sizes and costs."},
     {"json", "JSON", "See [JSON documents](../using/json.md) for paths and limits."},
     {"search", "Search", "See [Search](../using/search.md) for fields and the query syntax."},
     {"generic", "Keys", "These commands work on keys of any type."},

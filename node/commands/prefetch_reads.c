@@ -9,7 +9,7 @@
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
-#include "node/types/collection.h"
+#include "node/types/bloom_key.h"
 #include "node/types/string_key.h"
 
 #define ITEM_UNITS 2
@@ -51,6 +51,14 @@ static void read_chunks(struct probe *probe)
         if (probe->kind == READS_BIT) offset /= 8;
         if ((uint64_t)offset < size) string_key_read(string, (uint64_t)offset, &byte, 1);
     }
+}
+
+/* Opening a filter reads its parameters. */
+static void read_filter(struct probe *probe)
+{
+    struct bloom_key *filter = bloom_key_open(&probe->eval, probe->key);
+    if (filter != NULL && probe->kind == READS_NAMES)
+        (void)bloom_key_has(filter, (struct bloom_items){.next = &probe->name, .count = 1});
 }
 
 static void read_elements(struct probe *probe)
@@ -98,6 +106,8 @@ static void run_probe(struct eval *eval)
         }
     } else if (probe->type == KEY_CHUNKED_STRING) {
         read_chunks(probe);
+    } else if (probe->type == KEY_BLOOM) {
+        read_filter(probe);
     } else if (probe->type != KEY_STREAM) {
         read_elements(probe);
     }

@@ -2,8 +2,10 @@
 
 #include <math.h>
 
+#include "node/types/murmur.h"
 #include "node/types/simd.h"
 
+#define HASH_SEED 0xADC83B19u /* Part of the format. */
 #define INDEX_BITS 14u
 #define RANK_MAX (64u - INDEX_BITS + 1u)
 #define REGISTER_BITS 6u
@@ -228,28 +230,9 @@ struct slice hll_encode(const struct hll *hll, struct buf *out)
 
 /* ---- adding --------------------------------------------------------------------------------------------- */
 
-/* Austin Appleby's MurmurHash64A. It is part of the format, and so is the seed. */
-static uint64_t murmur(struct slice bytes)
-{
-    const uint64_t factor = 0xC6A4A7935BD1E995u;
-    uint64_t hash = 0xADC83B19u ^ bytes.size * factor;
-    uint64_t at = 0;
-    for (; at + 8 <= bytes.size; at += 8) {
-        const uint64_t word = get_u64(bytes.data + at) * factor;
-        hash = (hash ^ (word ^ word >> 47) * factor) * factor;
-    }
-    if (at < bytes.size) {
-        uint64_t rest = 0;
-        memcpy(&rest, bytes.data + at, bytes.size - at);
-        hash = (hash ^ rest) * factor;
-    }
-    hash = (hash ^ hash >> 47) * factor;
-    return hash ^ hash >> 47;
-}
-
 struct hll_register hll_hash(struct slice element)
 {
-    const uint64_t hash = murmur(element);
+    const uint64_t hash = murmur_hash(element, HASH_SEED);
     const uint64_t rest = hash >> INDEX_BITS;
     return (struct hll_register){.index = hash % HLL_REGISTERS,
                                  .rank = rest != 0 ? (uint32_t)__builtin_ctzll(rest) + 1

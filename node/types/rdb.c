@@ -156,6 +156,7 @@ void rdb_write(const struct rdb_writer *writer, const struct element *element)
 void rdb_write_end(const struct rdb_writer *writer)
 {
     const uint16_t expiring = writer->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_7_4;
-    const uint16_t plain = writer->type == KEY_JSON ? RDB_VERSION_4_0 : RDB_VERSION_2_6;
+    const uint16_t plain = writer->type == KEY_JSON || writer->type == KEY_BLOOM ? RDB_VERSION_4_0
+                                                                                 : RDB_VERSION_2_6;
     rdb_payload_seal(writer->out, writer->due_ms != 0 ? expiring : plain, writer->room);
 }

@@ -5,9 +5,9 @@
  *             if it came by diskless replication, possibly the EOF mark of 40 hexadecimal digits
  *
  * All encodings of Redis' six core types can be read; rdb_stream.h handles streams. A JSON document is a value of the
- * module type ReJSON-RL. The writer uses the oldest encoding that can hold a value, because a server accepts only
- * versions up to its own. This module allocates only in the caller's buffers, so a task may end inside
- * rdb_scratch.work. */
+ * module type ReJSON-RL, and rdb_bloom.h handles Bloom filters. The writer uses the oldest encoding that can hold a
+ * value, because a server accepts only versions up to its own. This module allocates only in the caller's buffers, so a
+ * task may end inside rdb_scratch.work. */
 #ifndef KV_TYPES_RDB_H
 #define KV_TYPES_RDB_H
 
@@ -99,7 +99,7 @@ struct rdb_reader {
 void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
                     const struct rdb_scratch *room);
 /* False at the end or on error; see reader.status. @element is borrowed until the next call. Names may repeat. Not
- * for streams. The text of a JSON document is not validated. */
+ * for streams or Bloom filters. The text of a JSON document is not validated. */
 bool rdb_read(struct rdb_reader *reader, struct element *element);
 #define RDB_NAME_SIZE 64u
 /* Such as "an array". May borrow from @text. */

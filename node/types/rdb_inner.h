@@ -31,6 +31,7 @@ enum { RDB_MODULE_EOF, RDB_MODULE_UNSIGNED = 2, RDB_MODULE_DOUBLE = 4, RDB_MODUL
 #define RDB_JSON_ID_V2 UINT64_C(0x45E25238DF912C02)
 #define RDB_JSON_ID_V3 UINT64_C(0x45E25238DF912C03)
 #define RDB_JSON_ID_V4 UINT64_C(0x45E25238DF912C04)
+#define RDB_BLOOM_ID UINT64_C(0x3016E5A289BEF804) /* "MBbloom--", version 4 */
 #define RDB_MODULE_VERSIONS 1024u
 
 /* Stream encodings, named after the Redis release that introduced them. */
@@ -55,6 +56,9 @@ static inline void rdb_work(const struct rdb_scratch *room, uint64_t size)
 uint64_t rdb_length(struct rdb_input *in);
 /* Consumes the kind of the next part of a module's data. Any other than @kind makes @in bad. */
 void rdb_expect_part(struct rdb_input *in, uint64_t kind);
+/* These consume a whole part. */
+uint64_t rdb_part_number(struct rdb_input *in);
+double rdb_part_double(struct rdb_input *in);
 
 struct rdb_string {
     uint8_t first;      /* The string's first byte in the input. */

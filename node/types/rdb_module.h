@@ -14,6 +14,11 @@ struct rdb_module {
     struct arena arena;
 };
 
+/* Decodes the name in a module @id. */
+void rdb_module_name(uint64_t id, char name[RDB_MODULE_NAME_SIZE + 1]);
+/* What a value of the module type @name is, such as "a time series (TSDB-TYPE)". Borrows from @text. */
+const char *rdb_module_describe(struct slice name, char *text, uint64_t size);
+
 /* Keeps @data, which begins with the module id. */
 void rdb_module_init(struct rdb_module *module, struct slice data);
 void rdb_module_close(struct rdb_module *module);

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "node/types/rdb_module.h"
 #include "node/types/score.h"
 
 #define CODE_MODULE 7u
@@ -59,17 +60,21 @@ static const struct rdb_format formats[] = {
 };
 
 static const struct rdb_format unknown_json = FOREIGN("a JSON document", "lm");
+static const struct rdb_format unknown_bloom = FOREIGN("a Bloom filter", "lm");
 
 const struct rdb_format *rdb_format_of(const struct rdb_value *value)
 {
     static const struct rdb_format unknown = {0};
     static const struct rdb_format valkey_hash = PLAIN(KEY_HASH, "", "nve");
     static const struct rdb_format json = PACKED(KEY_JSON, "lm", RDB_PACK_NONE, "j");
+    static const struct rdb_format bloom = PACKED(KEY_BLOOM, "lm", RDB_PACK_NONE, "");
     if (value->code == CODE_MODULE && value->body.size > 0) {
         struct rdb_input in = rdb_input_of(value->source, value->body);
         const uint64_t id = rdb_length(&in);
         if (id >= RDB_JSON_ID_V2 && id <= RDB_JSON_ID_V4) return &json;
         if (id / RDB_MODULE_VERSIONS == RDB_JSON_ID_V2 / RDB_MODULE_VERSIONS) return &unknown_json;
+        if (id / RDB_MODULE_VERSIONS == RDB_BLOOM_ID / RDB_MODULE_VERSIONS)
+            return id == RDB_BLOOM_ID ? &bloom : &unknown_bloom;
     }
     if (value->version >= RDB_VERSION_VALKEY && value->code >= CODE_VALKEY) {
         return value->code == CODE_VALKEY ? &valkey_hash : &unknown;
@@ -80,8 +85,16 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
 const char *rdb_unsupported_name(const struct rdb_reader *reader, char text[RDB_NAME_SIZE])
 {
     struct rdb_input in = reader->in;
-    if (reader->format != &unknown_json) return reader->format->foreign;
-    (void)snprintf(text, RDB_NAME_SIZE, "%s in encoding version %u", unknown_json.foreign,
+    char name[RDB_MODULE_NAME_SIZE + 1];
+    if (reader->type == KEY_BLOOM) return "a Bloom filter in a format of RedisBloom 1";
+    if (reader->format == &formats[CODE_MODULE]) {
+        rdb_module_name(rdb_length(&in), name);
+        return in.bad ? reader->format->foreign
+                      : rdb_module_describe(slice_text(name), text, RDB_NAME_SIZE);
+    }
+    if (reader->format != &unknown_json && reader->format != &unknown_bloom)
+        return reader->format->foreign;
+    (void)snprintf(text, RDB_NAME_SIZE, "%s in encoding version %u", reader->format->foreign,
                    (uint32_t)(rdb_length(&in) % RDB_MODULE_VERSIONS));
     return text;
 }
@@ -219,6 +232,20 @@ static double read_score(struct rdb_input *in)
 void rdb_expect_part(struct rdb_input *in, uint64_t kind)
 {
     if (rdb_length(in) != kind) in->bad = true;
+}
+
+uint64_t rdb_part_number(struct rdb_input *in)
+{
+    rdb_expect_part(in, RDB_MODULE_UNSIGNED);
+    return rdb_length(in);
+}
+
+double rdb_part_double(struct rdb_input *in)
+{
+    double number = 0;
+    rdb_expect_part(in, RDB_MODULE_DOUBLE);
+    memcpy(&number, &(uint64_t){rdb_input_u64(in)}, sizeof number);
+    return number;
 }
 
 /* A document has no name, so that buffer is free for the CBOR. */

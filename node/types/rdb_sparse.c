@@ -61,7 +61,7 @@ struct rdb_extent rdb_sparse_trim(struct rdb_extent extent)
 struct rdb_sparse_reader rdb_sparse_open(struct rdb_reader *reader)
 {
     struct rdb_sparse_reader string = {.reader = reader};
-    CHECK(reader->type == KEY_STRING);
+    CHECK(reader->type == KEY_STRING || reader->type == KEY_BLOOM);
     if (reader->status != RDB_OK) return string;
     struct rdb_string stored = rdb_string_read(&reader->in);
     reader->left = 0;
@@ -204,8 +204,10 @@ static void put_header(struct rdb_sparse_writer *string)
     struct buf *out = string->to->out;
     const bool is_compressed = string->size > RDB_SPARSE_BLOCK_SIZE &&
                                string->encoded_size < string->size;
-    CHECK(string->to->type == KEY_STRING);
-    rdb_write_begin(string->to, 1);
+    if (string->to->type != KEY_BLOOM) {
+        CHECK(string->to->type == KEY_STRING);
+        rdb_write_begin(string->to, 1);
+    }
     if (is_compressed) {
         buf_u8(out, RDB_STRING_LZF);
         rdb_put_length(out, string->encoded_size);

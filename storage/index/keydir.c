@@ -354,7 +354,7 @@ static void entry_fix(struct keydir_entry *entry, const struct content *content)
     entry->offset = (content->place.offset / PLACE_UNIT) & 0x1FFFFFFFu;
     entry->is_packed = content->is_packed;
     entry->value_size = content->value.size & 0x7FFFFFFu;
-    entry->type = content->type & 7u;
+    entry->type = KEY_TYPE_STORED(content->type) & 7u;
 }
 
 static void entry_fill(struct keydir_entry *entry, uint64_t units, const struct content *content)

@@ -90,9 +90,9 @@ TEST(rdb, what_is_malformed_leaves_the_key_as_it_was)
     }
     EXPECT_TEXT(restore(&fixture, RDB_VERSION_REDIS + 1, "00 00", 0),
                 "-ERR DUMP payload version or checksum are wrong\r\n");
-    EXPECT_TEXT(
-        restore(&fixture, 11, "07 00", 0),
-        "-ERR Bad data format: it is a value of a module, which FlashKV does not store\r\n");
+    EXPECT_TEXT(restore(&fixture, 11, "07 81 3016e5a289821404 00", 0),
+                "-ERR Bad data format: it is a cuckoo filter (MBbloomCF), which FlashKV does not "
+                "store\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "GET k"), "$1\r\nv\r\n");
     fixture_close(&fixture);
 }

@@ -221,7 +221,7 @@ static bool resolve(const struct dataset *dataset, const struct keydir_entry *st
     if (entry == NULL || effect.kind == EFFECT_DELETE) return false;
     *item = (struct dataset_item){
         .key = keydir_entry_key(entry),
-        .type = is_put ? effect_type(&effect) : (enum key_type)entry->type,
+        .type = is_put ? effect_type(&effect) : (enum key_type)keydir_info(entry).type,
         .expiry_ms = unix_expiry(dataset, keydir_entry_expiry(pending != NULL ? pending : entry)),
         .entry = entry,
         .is_in_overlay = is_put};
@@ -373,8 +373,8 @@ bool dataset_collection(struct dataset *dataset, uint32_t database, const struct
     *collection = (struct dataset_collection){
         .dataset = dataset, .database = database, .type = item->type};
     const struct slice value = dataset_value(dataset, item);
-    const bool is_decoded = item->type == KEY_CHUNKED_STRING
-                                ? string_chunk_metadata(value, metadata)
+    const bool is_decoded = key_type_has_chunks(item->type)
+                                ? string_chunk_metadata_of(item->type, value, metadata)
                                 : metadata_decode(value, metadata);
     const bool is_valid = item->type < KEY_TYPES && is_decoded &&
                           ((metadata->flags & METADATA_STREAM) != 0) == (item->type == KEY_STREAM);
@@ -396,7 +396,7 @@ uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
     if (key_type_is_collection(item->type) &&
         (item->is_in_overlay || keydir_entry_inline(item->entry)))
         (void)dataset_collection(dataset, database, item, &collection); /* An error is sticky. */
-    if (item->type == KEY_CHUNKED_STRING)
+    if (key_type_has_chunks(item->type))
         return collection.metadata.count * collection.metadata.chunk_size +
                collection.metadata.string_size / RDB_LZF_RATIO_MAX;
     const uint64_t assumed = item->entry->value_size +

@@ -3,6 +3,7 @@
 #include "client/kvctl/copy/stream_state.h"
 #include "client/kvctl/copy/target.h"
 #include "node/engine/memory/packable.h"
+#include "node/types/bitmap.h"
 #include "storage/base/hash.h"
 #include "storage/format/compress.h"
 #include "storage/format/keyed_block.h"
@@ -96,7 +97,7 @@ struct ctl_cost ctl_digest_cost(const struct ctl_digest *digest, uint64_t key_si
     struct ctl_cost cost = digest->cost;
     if (digest->count == 0) return cost;
     if (key_type_is_collection(digest->type)) {
-        const bool is_embedded = digest->type != KEY_STREAM && digest->type != KEY_CHUNKED_STRING &&
+        const bool is_embedded = digest->type != KEY_STREAM && !key_type_has_chunks(digest->type) &&
                                  digest->field_due_ms == 0 &&
                                  digest->count <= METADATA_EMBEDDED_COUNT_MAX &&
                                  digest->size <= METADATA_EMBEDDED_SIZE_MAX;
@@ -212,6 +213,55 @@ void ctl_digest_end_string(struct ctl_digest *digest, uint64_t size)
     digest->cost.memory = inline_size(digest->cost.size);
 }
 
+static void count_chunk(struct ctl_digest *digest, uint64_t size)
+{
+    const uint64_t memory = ENTRY_MEMORY + STRING_CHUNK_KEY_SIZE + inline_size(size);
+    digest->cost.size += STRING_CHUNK_KEY_SIZE + size;
+    digest->cost.memory += memory;
+    add_packable(digest, 1, size, memory);
+}
+
+void ctl_digest_begin_filter(struct ctl_digest *digest, const struct bloom *bloom)
+{
+    struct buf header = {0};
+    bloom_encode_header(bloom, &header);
+    digest->content = digest->lasting += hash64_seeded(header.data, header.size, KEY_BLOOM);
+    digest->type = KEY_BLOOM;
+    digest->count = 1;
+    digest->size += header.size;
+    if (digest->model != NULL) count_chunk(digest, header.size);
+    buf_close(&header);
+}
+
+void ctl_digest_add_bits(struct ctl_digest *digest, const struct bloom_layer *layer,
+                         struct rdb_extent extent)
+{
+    const struct slice bytes = extent.bytes;
+    for (uint64_t at = 0; at < bytes.size; at += RDB_SPARSE_BLOCK_SIZE) {
+        const uint64_t left = bytes.size - at;
+        digest->content = digest->lasting += hash_block(
+            layer->offset + extent.offset + at,
+            slice_of(bytes.data + at, left < RDB_SPARSE_BLOCK_SIZE ? left : RDB_SPARSE_BLOCK_SIZE));
+    }
+    digest->size += bytes.size;
+    for (uint64_t at = 0; digest->model != NULL && at < bytes.size; at += BLOOM_CHUNK_SIZE) {
+        const uint64_t left = bytes.size - at;
+        const struct slice chunk = bitmap_trim(
+            slice_of(bytes.data + at, left < BLOOM_CHUNK_SIZE ? left : BLOOM_CHUNK_SIZE));
+        if (chunk.size > 0) count_chunk(digest, chunk.size);
+    }
+}
+
+static void add_filter(struct ctl_digest *digest, struct rdb_reader *reader)
+{
+    struct buf layers = {0};
+    struct rdb_bloom filter = rdb_bloom_open(reader, &layers);
+    if (reader->status == RDB_OK) ctl_digest_begin_filter(digest, &filter.bloom);
+    for (struct rdb_extent extent; rdb_bloom_read(&filter, &extent);)
+        ctl_digest_add_bits(digest, filter.layer, extent);
+    buf_close(&layers);
+}
+
 /* The counters are omitted, because no command sets them. */
 static void add_producer_item(struct ctl_digest *digest, const struct rdb_stream_item *item)
 {
@@ -270,6 +320,8 @@ bool ctl_digest_add_value(struct ctl_digest *digest, struct ctl_import *import,
         struct rdb_stream_item item;
         digest->lacks_counters = rdb_stream_is_old(&reader);
         while (ctl_import_next_item(&stream, &item)) ctl_digest_add_item(digest, &item);
+    } else if (reader.type == KEY_BLOOM) {
+        add_filter(digest, &reader);
     } else if (reader.type == KEY_STRING) {
         struct rdb_sparse_reader string = rdb_sparse_open(&reader);
         for (struct rdb_extent extent; rdb_sparse_read(&string, &extent);)

@@ -9,7 +9,7 @@
 #define KV_KVCTL_COPY_CTL_IMPORT_DIGEST_H
 
 #include "client/kvctl/copy/ctl_import.h"
-#include "node/types/rdb_sparse.h"
+#include "node/types/rdb_bloom.h"
 #include "node/types/rdb_stream.h"
 
 /* The options from which the cost of a key in a cluster is estimated (docs/operating/memory.md). */
@@ -62,6 +62,10 @@ void ctl_digest_add(struct ctl_digest *digest, enum key_type type, const struct 
 /* A string is added as its extents from rdb_sparse_split(), followed by its @size. */
 void ctl_digest_add_extent(struct ctl_digest *digest, struct rdb_extent extent);
 void ctl_digest_end_string(struct ctl_digest *digest, uint64_t size);
+/* A Bloom filter is added as its parameters, followed by such extents of each layer. */
+void ctl_digest_begin_filter(struct ctl_digest *digest, const struct bloom *bloom);
+void ctl_digest_add_bits(struct ctl_digest *digest, const struct bloom_layer *layer,
+                         struct rdb_extent extent);
 /* A consumer follows its group, and a pending entry its consumer. */
 void ctl_digest_add_item(struct ctl_digest *digest, const struct rdb_stream_item *item);
 /* Adds all of @value. Returns false if it cannot be decoded. */

@@ -164,13 +164,14 @@ static void prune_after_gap(struct ctl_live *live)
 
 /* ---- the changes ----------------------------------------------------------------------------- */
 
-/* Deliveries, claims and acknowledgements produce no notification. Finding them here saves a verification pass. */
-static void compare_streams(struct ctl_live *live)
+/* Deliveries, claims, acknowledgements and adds to a Bloom filter produce no notification. Finding them here saves a
+ * verification pass. */
+static void compare_silent(struct ctl_live *live)
 {
-    struct ctl_keyset streams = {0};
+    struct ctl_keyset keys = {0};
     const uint64_t same_count = live->import->same_count;
-    ctl_keyset_add_all(&streams, &live->streams);
-    ctl_live_process(live, &streams, CTL_LIVE_COMPARE);
+    ctl_keyset_add_all(&keys, &live->silent);
+    ctl_live_process(live, &keys, CTL_LIVE_COMPARE);
     live->import->same_count = same_count; /* The walk has already counted these keys. */
 }
 
@@ -281,7 +282,7 @@ static void finish(struct ctl_live *live)
     }
     do {
         await_idle(live);
-        if (live->listens) compare_streams(live);
+        if (live->listens) compare_silent(live);
     } while (ctl_live_is_healthy(live) && !verify(live));
     /* A gap is repaired even after a signal. */
     import->ends_at_signal = import->ends_at_signal && ctl_import_is_signalled();
@@ -542,7 +543,7 @@ void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
     ctl_redis_close(&live.data);
     ctl_keyset_close(&live.changed);
     ctl_keyset_close(&live.skipped);
-    ctl_keyset_close(&live.streams);
+    ctl_keyset_close(&live.silent);
     buf_close(&live.slots);
     explicit_bzero(live.url.password, sizeof live.url.password);
 }

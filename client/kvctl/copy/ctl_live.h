@@ -76,7 +76,9 @@ struct ctl_live {
     int64_t written_ms;   /* time of the last observed client write */
     uint64_t write_count; /* number of observed client writes */
     uint64_t walked_count, total_count;
-    struct ctl_keyset changed, skipped, streams;
+    struct ctl_keyset changed, skipped;
+    struct ctl_keyset
+        silent;           /* Streams and Bloom filters, which can change without a notification. */
     bool tolerates_moved; /* A ledger key whose slot has moved is not a failure. */
     uint64_t moved_count;
 

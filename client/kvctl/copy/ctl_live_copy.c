@@ -5,6 +5,7 @@
 #include <search.h>
 #include <stdio.h>
 
+#include "node/types/rdb_module.h"
 #include "node/types/type.h"
 #include "storage/base/mem.h"
 
@@ -166,7 +167,7 @@ static void update_skipped(struct batch *batch, struct slice key, const char *wh
 static enum action choose_action(struct batch *batch, struct row *row, struct slice type)
 {
     const struct slice key = row->key;
-    char why[CTL_IMPORT_TEXT_SIZE + 16];
+    char why[CTL_IMPORT_TEXT_SIZE + 32];
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = batch->live->import;
     const char *key_error = target_key_error(ctl_import_target(import, batch->database), key);
@@ -174,11 +175,11 @@ static enum action choose_action(struct batch *batch, struct row *row, struct sl
         update_skipped(batch, key, NULL);
         row->is_absent = key_error == NULL;
     } else if (key_error == NULL && type_find(type) != KEY_TYPES) {
-        if (slice_equal_fold(type, "stream"))
-            (void)ctl_keyset_add(&batch->live->streams, batch->database, key);
+        if (type_find(type) == KEY_STREAM || type_find(type) == KEY_BLOOM)
+            (void)ctl_keyset_add(&batch->live->silent, batch->database, key);
         return batch->mode == CTL_LIVE_PRUNE ? ACTION_NONE : ACTION_COPY;
     } else {
-        (void)snprintf(why, sizeof why, "its type is %s", ctl_import_key_text(type, text));
+        (void)rdb_module_describe(slice_text(ctl_import_key_text(type, text)), why, sizeof why);
         update_skipped(batch, key, key_error != NULL ? key_error : why);
     }
     return key_error == NULL ? ACTION_DELETE : ACTION_NONE;

@@ -123,7 +123,7 @@ void ctl_live_catch_up(struct ctl_live *live)
 {
     char flags[sizeof live->saved.events];
     const bool has_changed = ctl_live_inspect(live);
-    const bool expects_event = has_changed && !live->configures && live->streams.count == 0 &&
+    const bool expects_event = has_changed && !live->configures && live->silent.count == 0 &&
                                !live->has_changed_libraries;
     live->inspected_ms = ctl_now_ms();
     if (!live->listens) return;

@@ -1,6 +1,7 @@
 /* Applies the rules of node/types/consistency.h to a dataset. */
 #include "client/kvctl/backup/dataset.h"
 
+#include "client/kvctl/copy/dataset_bloom.h"
 #include "client/kvctl/copy/entries.h"
 #include "node/types/consistency.h"
 
@@ -21,6 +22,14 @@ static void count_notes(const struct dataset_collection *stream, struct consiste
         if (number < STREAM_TAG_SETTINGS) counts->indexed_count++;
         if (number >= STREAM_TAG_SETTINGS) counts->tagged[number - STREAM_TAG_SETTINGS]++;
     }
+}
+
+static bool has_parameters(const struct dataset_collection *filter)
+{
+    struct buf layers = {0};
+    const bool is_valid = dataset_bloom_parameters(filter, &(struct bloom){.layers = &layers});
+    buf_close(&layers);
+    return is_valid || filter->dataset->error != NULL;
 }
 
 /* A garbage mark does not matter while all elements can be read. */
@@ -44,6 +53,7 @@ const char *dataset_corruption(struct dataset *dataset, uint32_t database,
         counts.sections[at] = count_section(&collection, at);
     for (uint8_t at = ELEMENT_NOTES; type == KEY_STREAM && at <= (uint8_t)ELEMENT_OWNED; at++)
         counts.sections[at] = count_section(&collection, at);
+    if (type == KEY_BLOOM && !has_parameters(&collection)) return "its parameters are lost";
     if (type == KEY_STREAM) count_notes(&collection, &counts);
     return dataset->error == NULL ? consistency_error(type, &collection.metadata, &counts) : NULL;
 }

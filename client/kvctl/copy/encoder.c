@@ -3,8 +3,10 @@
 #include <errno.h>
 
 #include "client/kvctl/copy/ctl_import.h"
+#include "client/kvctl/copy/dataset_bloom.h"
 #include "client/kvctl/copy/entries.h"
 #include "client/kvctl/copy/stream_state.h"
+#include "node/types/rdb_bloom.h"
 
 #define BUFFER_SIZE (4u * MIB)
 #define OPCODE_EXPIRY 252u
@@ -261,6 +263,36 @@ static void write_chunks(struct encoder *encoder, const struct dataset_collectio
     }
 }
 
+static void write_layer(struct encoder *encoder, const struct dataset_collection *filter,
+                        const struct bloom_layer *layer, const struct rdb_writer *to)
+{
+    uint8_t bytes[4 * KIB];
+    struct rdb_sparse_writer bits = rdb_bloom_begin_layer(to, layer);
+    while (encoder->dataset->error == NULL && rdb_sparse_next_pass(&bits)) {
+        for (uint64_t at = 0; at < layer->size; at += sizeof bytes) {
+            const uint64_t size = layer->size - at < sizeof bytes ? layer->size - at : sizeof bytes;
+            if (!dataset_bloom_read(filter, BLOOM_BITS_OFFSET + layer->offset + at, bytes, size))
+                continue;
+            rdb_sparse_write(&bits, (struct rdb_extent){at, slice_of(bytes, size)});
+            flush_if_full(encoder);
+        }
+    }
+}
+
+static void write_filter(struct encoder *encoder, const struct dataset_collection *filter,
+                         const struct rdb_writer *to)
+{
+    struct bloom bloom = {.layers = &encoder->layers};
+    if (!dataset_require(encoder->dataset, dataset_bloom_parameters(filter, &bloom),
+                         "a Bloom filter is malformed"))
+        return;
+    rdb_bloom_write_begin(to, &bloom);
+    for (uint32_t at = 0; at < bloom_layer_count(&bloom); at++) {
+        write_layer(encoder, filter, bloom_layer(&bloom, at), to);
+        rdb_bloom_end_layer(to, &bloom, bloom_layer(&bloom, at));
+    }
+}
+
 uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
                             const struct dataset_item *item)
 {
@@ -268,7 +300,7 @@ uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
     struct dataset_collection collection;
     uint64_t due_ms = 0;
     encoder->is_ambiguous = encoder->is_extended = false;
-    if (item->type == KEY_JSON) return RDB_VERSION_4_0;
+    if (item->type == KEY_JSON || item->type == KEY_BLOOM) return RDB_VERSION_4_0;
     if (dataset_is_expired(dataset, item->expiry_ms) ||
         (item->type != KEY_HASH && item->type != KEY_STREAM) ||
         !dataset_collection(dataset, database, item, &collection))
@@ -310,6 +342,8 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
         write_stream(encoder, &collection, &writer);
     } else if (item->type == KEY_CHUNKED_STRING) {
         write_chunks(encoder, &collection, &writer);
+    } else if (item->type == KEY_BLOOM) {
+        write_filter(encoder, &collection, &writer);
     } else if (!key_type_is_collection(item->type)) {
         rdb_write_begin(&writer, count);
         rdb_write(&writer, &(struct element){.value = dataset_value(dataset, item)});
@@ -371,4 +405,5 @@ void encoder_close(struct encoder *encoder)
     release_entry(encoder);
     buf_close(&encoder->out);
     buf_close(&encoder->pack);
+    buf_close(&encoder->layers);
 }

@@ -20,7 +20,7 @@ struct encoder {
     bool is_ambiguous;
     bool is_extended; /* It is a stream for which stream_state_is_extended() holds. */
     uint64_t flushed_size, checksum; /* Of the bytes in the file. */
-    struct buf out, pack;
+    struct buf out, pack, layers;
 };
 
 enum encoder_result {

@@ -65,8 +65,7 @@ static bool load_item(struct mirror *mirror, uint32_t database, const struct dat
 {
     const enum encoder_result result = mirror_encode(mirror, database, item, entry);
     if (result == ENCODER_FIELD_TTLS) target_reject_field_ttls(&mirror->target, item->key);
-    if (result == ENCODER_OK && item->type == KEY_JSON)
-        target_require_json(&mirror->target, item->key);
+    if (result == ENCODER_OK) target_require_module(&mirror->target, item->key, item->type);
     if (mirror->encoder.is_extended && !target_has_stream_extensions(&mirror->target))
         target_note_downgrade(mirror->import, item->key);
     mirror->target.avoids_restore = mirror->encoder.is_ambiguous;

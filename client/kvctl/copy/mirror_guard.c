@@ -292,7 +292,7 @@ void mirror_survey_standby(struct mirror *mirror)
 static uint64_t size_of(struct mirror *mirror, uint32_t database, const struct dataset_item *item,
                         const struct metadata *metadata)
 {
-    const uint64_t assumed = metadata->count * (item->type == KEY_CHUNKED_STRING
+    const uint64_t assumed = metadata->count * (key_type_has_chunks(item->type)
                                                     ? metadata->chunk_size
                                                     : ELEMENT_SIZE_ASSUMED);
     const uint64_t known =

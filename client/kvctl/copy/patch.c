@@ -1,6 +1,7 @@
 #include "client/kvctl/copy/patch.h"
 
 #include "client/kvctl/backup/dataset_order.h"
+#include "client/kvctl/copy/dataset_bloom.h"
 #include "node/types/hll.h"
 #include "storage/format/string_chunk.h"
 
@@ -240,11 +241,53 @@ static bool patch_string(const struct patch *patch)
     return true;
 }
 
+/* ---- Bloom filters --------------------------------------------------------------------------- */
+
+/* Overwrites the chunk of @change, which may span several layers. */
+static void patch_bits(const struct patch *patch, const struct bloom *bloom,
+                       const struct journal_subkey *change)
+{
+    const struct metadata *metadata = &patch->collection.metadata;
+    uint8_t bytes[STRING_CHUNK_SIZE_MAX];
+    uint64_t begin = 0;
+    if (!string_chunk_offset(metadata, change->key, 0, &begin)) return;
+    const uint64_t end = begin + metadata->chunk_size;
+    for (uint64_t at = begin > BLOOM_BITS_OFFSET ? begin : BLOOM_BITS_OFFSET; at < end;) {
+        const struct bloom_layer *layer = bloom_layer_at(bloom, at - BLOOM_BITS_OFFSET);
+        if (layer == NULL) return;
+        const uint64_t layer_end = BLOOM_BITS_OFFSET + layer->offset + layer->size;
+        const uint64_t size = (layer_end < end ? layer_end : end) - at;
+        (void)dataset_bloom_read(&patch->collection, at, bytes, size); /* Zeros are sent too. */
+        target_add_filter_bits(patch->target, patch->key,
+                               (struct rdb_extent){at - BLOOM_BITS_OFFSET, slice_of(bytes, size)});
+        at += size;
+    }
+}
+
+/* RedisBloom has no command that sets the counts of an existing filter. */
+static bool patch_filter(const struct patch *patch)
+{
+    struct buf layers = {0};
+    struct bloom bloom = {.layers = &layers};
+    const bool is_patched = patch->target->is_cluster &&
+                            dataset_bloom_parameters(&patch->collection, &bloom) &&
+                            target_accepts_string(patch->target, bloom.size);
+    if (is_patched) {
+        struct journal_cursor cursor = patch_changes(patch, ELEMENT_POSITION, NULL);
+        target_add_filter_header(patch->target, patch->key, &bloom, true);
+        for (struct journal_subkey change; journal_next_subkey(&cursor, &change);)
+            patch_bits(patch, &bloom, &change);
+    }
+    buf_close(&layers);
+    return is_patched;
+}
+
 /* ---- any type -------------------------------------------------------------------------------- */
 
 bool patch_collection(const struct patch *patch)
 {
     if (patch->collection.type == KEY_CHUNKED_STRING) return patch_string(patch);
+    if (patch->collection.type == KEY_BLOOM) return patch_filter(patch);
     if (patch->collection.type == KEY_STREAM) return patch_stream(patch);
     if (patch->collection.type == KEY_LIST) return patch_list(patch);
     patch_names(patch);

@@ -791,7 +791,8 @@ void target_stage(struct target *target, struct slice key, enum key_type type, u
 {
     static const char *const counters[KEY_TYPES] = {
         [KEY_STRING] = "BITCOUNT", [KEY_LIST] = "LLEN", [KEY_SET] = "SCARD",
-        [KEY_ZSET] = "ZCARD",      [KEY_HASH] = "HLEN", [KEY_STREAM] = "XLEN"};
+        [KEY_ZSET] = "ZCARD",      [KEY_HASH] = "HLEN", [KEY_STREAM] = "XLEN",
+        [KEY_BLOOM] = "BF.CARD"};
     struct staged staged = {.database = target->database,
                             .count = has_field_ttls ? 1 : count,
                             .command = has_field_ttls ? "HEXISTS" : counters[type],

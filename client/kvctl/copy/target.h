@@ -84,7 +84,7 @@ struct target {
     uint64_t connection_count;
     bool may_be_stale;     /* The node has reads = local, or the user may not find out. */
     uint16_t version;      /* RDB version */
-    bool has_json;         /* target_require_json() has succeeded. */
+    uint32_t known_types;  /* A bit for each for which target_require_module() has succeeded. */
     bool has_cheap_ranges; /* SETRANGE does not rewrite the whole string. */
     /* Whether a string can grow beyond import.value_size_max. */
     enum { TARGET_LONG_UNKNOWN, TARGET_LONG_ACCEPTED, TARGET_LONG_REJECTED } long_strings;
@@ -161,8 +161,8 @@ const struct resp_node *target_call_optional(struct target *target, uint64_t dat
                                              const struct slice *args, uint32_t count);
 /* Whether @error says that the server lacks the command, or that the user may not run it. */
 bool target_is_unavailable_command(struct slice error);
-/* Fails the import if the target has no JSON commands, which the document @key needs. */
-void target_require_json(struct target *target, struct slice key);
+/* Fails the import if the target lacks the module that @key of @type needs, if any. */
+void target_require_module(struct target *target, struct slice key, enum key_type type);
 void target_put_select(struct buf *out, uint64_t database);
 /* Queues a command with one reply, after which the connection is in @database. */
 void target_select(struct target *target, uint64_t database);
@@ -275,6 +275,17 @@ void target_add_release(struct target *target, struct slice key, struct slice gr
                         struct stream_id id, uint64_t delivery_count);
 void target_add_settings(struct target *target, struct slice key, uint64_t duration_s,
                          uint64_t record_max);
+
+/* ---- target_bloom.c -------------------------------------------------------------------------- */
+
+struct bloom;
+/* Builds the valid Bloom filter @value as target.partial. */
+void target_build_filter(struct target *target, const struct rdb_value *value);
+/* Creates a filter, or, if it @updates one, sets its counts and adds layers. Only a cluster can do the latter. */
+void target_add_filter_header(struct target *target, struct slice key, const struct bloom *bloom,
+                              bool updates);
+/* @extent is within one layer, and has an offset as in struct bloom_layer. */
+void target_add_filter_bits(struct target *target, struct slice key, struct rdb_extent extent);
 
 /* ---- target_string.c ------------------------------------------------------------------------- */
 

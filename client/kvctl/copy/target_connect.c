@@ -311,21 +311,31 @@ const struct resp_node *target_call_optional(struct target *target, uint64_t dat
     return require_success(target, reply, args[0]);
 }
 
-void target_require_json(struct target *target, struct slice key)
+/* Valkey has Bloom filters of another format, and no BF.SCANDUMP. */
+void target_require_module(struct target *target, struct slice key, enum key_type type)
 {
+    static const struct module {
+        const char *command, *argument, *value, *name;
+    } modules[KEY_TYPES] = {[KEY_JSON] = {"JSON.TYPE", ".", "a JSON document", "a JSON module"},
+                            [KEY_BLOOM] = {"BF.SCANDUMP", "0", "a Bloom filter",
+                                           "RedisBloom (Valkey's filters have another format)"}};
+    const struct module *module = &modules[type];
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = target->import;
-    if (target->has_json) return;
+    if (module->command == NULL || (target->known_types >> type & 1) != 0) return;
     const struct resp_node *reply = target_try(
         target, ctl_import_state_database(import),
-        TARGET_COMMAND("JSON.TYPE", slice_text(import->name)));
-    target->has_json = !dataset_has_prefix(reply->text, slice_text("ERR unknown command"));
-    if (target->has_json) return;
+        TARGET_COMMAND(module->command, slice_text(import->name), slice_text(module->argument)));
+    if (!dataset_has_prefix(reply->text, slice_text("ERR unknown command"))) {
+        target->known_types |= 1u << type;
+        return;
+    }
     ctl_import_fail(import, CTL_REFUSED, "target",
-                    "the key \"%s\" is a JSON document, which the target cannot store; %s, or "
-                    "select other keys with --prefix or --source-db",
-                    ctl_import_key_text(key, text),
-                    target->is_cluster ? "upgrade its nodes" : "use a server with a JSON module");
+                    "the key \"%s\" is %s, which the target cannot store; %s%s, or select other "
+                    "keys with --prefix or --source-db",
+                    ctl_import_key_text(key, text), module->value,
+                    target->is_cluster ? "upgrade its nodes" : "use a server with ",
+                    target->is_cluster ? "" : module->name);
 }
 
 uint32_t target_slot(const struct target *target, uint64_t database, struct slice key)

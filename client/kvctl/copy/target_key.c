@@ -3,6 +3,7 @@
 
 #include "client/kvctl/copy/guard.h"
 #include "node/types/bitmap.h"
+#include "node/types/rdb_bloom.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
 #include "storage/format/reserved.h"
@@ -45,6 +46,20 @@ static void summarize_string(struct target *target, struct rdb_reader *reader,
         summary->error = TOO_LONG;
 }
 
+/* The count of a filter is that of its items. */
+static void summarize_filter(struct target *target, struct rdb_reader *reader,
+                             struct summary *summary)
+{
+    struct buf layers = {0};
+    struct rdb_bloom filter = rdb_bloom_open(reader, &layers);
+    for (struct rdb_extent extent; rdb_bloom_read(&filter, &extent);)
+        summary->size += extent.bytes.size;
+    summary->count = filter.bloom.item_count;
+    buf_close(&layers);
+    if (reader->status == RDB_OK && !target_accepts_string(target, filter.bloom.size))
+        summary->error = TOO_LONG;
+}
+
 static void summarize_stream(struct ctl_import *import, struct rdb_reader *reader,
                              struct summary *summary)
 {
@@ -78,6 +93,7 @@ static struct summary summarize(struct target *target, const struct rdb_entry *e
     struct summary summary = {.type = reader.type};
     if (reader.type == KEY_STREAM) summarize_stream(import, &reader, &summary);
     if (reader.type == KEY_STRING) summarize_string(target, &reader, &summary);
+    if (reader.type == KEY_BLOOM) summarize_filter(target, &reader, &summary);
     while (reader.type != KEY_STREAM && summary.error == NULL &&
            ctl_import_next(&reader, &element)) {
         if (element.value.size > import->value_size_max) summary.error = TOO_LONG;
@@ -89,6 +105,8 @@ static struct summary summarize(struct target *target, const struct rdb_entry *e
     }
     if (reader.status == RDB_TOO_LONG)
         summary.error = reader.type == KEY_STRING ? "it is longer than 512 MiB" : TOO_LONG;
+    if (reader.status == RDB_TOO_LONG && reader.type == KEY_BLOOM)
+        summary.error = "it is a Bloom filter of more than 511 MiB";
     if (reader.status == RDB_UNSUPPORTED)
         summary.error = rdb_unsupported_name(&reader, import->type_name);
     if (reader.status == RDB_BAD)
@@ -185,13 +203,14 @@ const char *target_put(struct target *target, const struct rdb_entry *entry)
 {
     struct ctl_import *import = target->import;
     const struct summary summary = summarize(target, entry);
-    if (summary.error != NULL || (summary.count == 0 && summary.type != KEY_STREAM))
+    const bool is_filter = summary.type == KEY_BLOOM;
+    if (summary.error != NULL || (summary.count == 0 && summary.type != KEY_STREAM && !is_filter))
         return summary.error;
     if (summary.type == KEY_STRING) {
         target_put_string(target, entry, &summary.string);
     } else if (summary.type == KEY_JSON) {
         put_document(target, entry);
-    } else if (summary.count <= PIECE_COUNT &&
+    } else if ((summary.count <= PIECE_COUNT || is_filter) &&
                summary.size + summary.groups.size <= TARGET_PIECE_SIZE &&
                entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max &&
                !target->avoids_restore) {
@@ -200,6 +219,8 @@ const char *target_put(struct target *target, const struct rdb_entry *entry)
         target_stage(target, entry->key, summary.type, summary.count, summary.has_field_ttls);
         if (summary.type == KEY_STREAM) {
             target_build_stream(target, &entry->value, summary.groups);
+        } else if (is_filter) {
+            target_build_filter(target, &entry->value);
         } else {
             put_pieces(target, entry);
         }

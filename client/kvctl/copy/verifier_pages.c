@@ -123,6 +123,35 @@ static void read_string(struct pager *pager)
     ctl_digest_end_string(pager->digest, rest.offset > size ? rest.offset : size);
 }
 
+/* Returns the data of the piece at *@cursor, and advances that. It is 0 at the end. */
+static struct slice request_piece(struct pager *pager, int64_t *cursor)
+{
+    const struct resp_node *reply = request(
+        pager, false, TARGET_COMMAND("BF.SCANDUMP", pager->key, TARGET_NUMBER(*cursor)));
+    const bool is_valid = reply->span == 3 && reply[1].integer > *cursor;
+    *cursor = is_valid ? reply[1].integer : 0;
+    return is_valid ? reply[2].text : slice_text("");
+}
+
+/* If another client changes the filter meanwhile, the digest differs. */
+static void read_filter(struct pager *pager)
+{
+    struct bloom bloom = {.layers = &pager->scratch};
+    int64_t cursor = 0;
+    if (bloom_decode_header(&bloom, request_piece(pager, &cursor)) != BLOOM_OK) {
+        ctl_digest_add(pager->digest, KEY_BLOOM, &(struct element){0}, 0);
+        return;
+    }
+    ctl_digest_begin_filter(pager->digest, &bloom);
+    for (const struct bloom_layer *layer = NULL;
+         (layer = bloom_layer_at(&bloom, (uint64_t)cursor - 1)) != NULL;) {
+        struct rdb_extent rest = {.offset = (uint64_t)cursor - 1 - layer->offset};
+        rest.bytes = request_piece(pager, &cursor);
+        for (struct rdb_extent extent; rdb_sparse_split(&rest, &extent);)
+            ctl_digest_add_bits(pager->digest, layer, extent);
+    }
+}
+
 static void read_document(struct pager *pager)
 {
     const struct slice text = request(pager, false, TARGET_COMMAND("JSON.GET", pager->key))->text;
@@ -350,6 +379,8 @@ void verifier_read_pages(struct target *target, struct verifier_key *key)
         read_string(&pager);
     } else if (type == KEY_JSON) {
         read_document(&pager);
+    } else if (type == KEY_BLOOM) {
+        read_filter(&pager);
     } else if (type == KEY_LIST) {
         read_list(&pager);
     } else if (type == KEY_STREAM) {

@@ -17,5 +17,9 @@ void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to);
 /* Restores a stream. If @expiry_ms has passed, the payload is only validated. */
 void cmd_dump_restore_stream(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms,
                              bool has_passed);
+/* The same two for a Bloom filter (cmd_dump_bloom.c). */
+void cmd_dump_bloom(struct eval *eval, const struct rdb_writer *writer);
+void cmd_dump_restore_bloom(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms,
+                            bool is_expired);
 
 #endif

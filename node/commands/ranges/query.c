@@ -514,9 +514,9 @@ static void put_value(struct query *query, struct eval *eval, const struct keydi
         query_put_header(query, eval);
         resp_put_array(eval->out, 3 + contents_tag_items(info->type));
         resp_put_bulk(eval->out, info->key);
-        eval_reply(eval, value);
+        eval_reply(eval, contents_value(info->type, value));
         resp_put_int(eval->out, (int64_t)revision);
-        contents_put_tag(eval->out, info->type);
+        contents_put_tag(eval->out, info->type, value);
     } else {
         contents_reply_value(eval, info->type, value, revision, ttl_of(query, info));
     }
@@ -590,7 +590,7 @@ static enum err put_element(struct query *query, struct eval *eval,
     *budget -= (int64_t)(value.size / KIB) + (info.is_inline ? 0 : QUERY_FAR_UNITS);
     if (query->part != NULL) load_revisions(query, eval, info.key);
     if (info.type == KEY_CHUNKED_STRING) return put_chunked(query, eval, &info, value, budget);
-    if (key_type_is_collection(info.type)) return put_collection(query, eval, &info, value);
+    if (contents_has_elements(info.type)) return put_collection(query, eval, &info, value);
     put_value(query, eval, &info, value);
     return OK;
 }

@@ -54,13 +54,13 @@ static enum err put_row(struct query *query, struct eval *eval, const struct rec
     resp_put_int(out, (int64_t)ownership_show(query->revisions, at->revision));
     resp_put_text(out, effect_word(effect));
     if (effect->kind == EFFECT_PUT && !is_omitted) {
-        resp_put_bulk(out, value);
+        resp_put_bulk(out, contents_value(effect_type(effect), value));
     } else {
         resp_put_null(out, eval->protocol);
     }
     resp_put_int(out,
                  moment_unix(offset_ms, effect->kind == EFFECT_DELETE ? 0 : effect->expiry_ms));
-    if (effect->kind == EFFECT_PUT) contents_put_tag(out, effect_type(effect));
+    if (effect->kind == EFFECT_PUT) contents_put_tag(out, effect_type(effect), effect->value);
     if (is_omitted) change_put_omitted(out, query->assembly.metadata.string_size);
     assembly_close(eval->core, &query->assembly);
     *budget -= 1 + (int64_t)(effect->value.size / KIB);

@@ -26,8 +26,7 @@ struct change {
 
 static inline bool change_is_of_collection(const struct effect *effect)
 {
-    return effect->kind == EFFECT_PUT &&
-           key_type_is_collection(key_type_visible(effect_type(effect)));
+    return effect->kind == EFFECT_PUT && contents_has_elements(effect_type(effect));
 }
 static inline bool change_is_chunked(const struct effect *effect)
 {

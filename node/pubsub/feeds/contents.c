@@ -16,7 +16,7 @@ void contents_reply_value(struct eval *eval, enum key_type type, struct slice va
                           uint64_t revision, int64_t ttl_ms)
 {
     resp_put_array(eval->out, key_type_is_string(type) ? 3 : 4);
-    eval_reply(eval, value);
+    eval_reply(eval, contents_value(type, value));
     resp_put_int(eval->out, (int64_t)revision);
     resp_put_int(eval->out, ttl_ms);
     if (!key_type_is_string(type)) resp_put_text(eval->out, type_table[type].name);
@@ -131,10 +131,12 @@ void contents_put_row(struct buf *out, const struct keydir_info *info,
                                                        : (int64_t)metadata->count);
 }
 
-void contents_put_tag(struct buf *out, enum key_type type)
+void contents_put_tag(struct buf *out, enum key_type type, struct slice value)
 {
+    struct metadata metadata;
     if (contents_tag_items(type) == 0) return;
+    const bool has_count = type == KEY_BLOOM && metadata_decode(value, &metadata);
     resp_put_text(out, type_table[KEY_STRING].name);
-    resp_put_int(out, 0);
+    resp_put_int(out, has_count ? (int64_t)metadata.added_count : 0);
     resp_put_text(out, type_table[type].name);
 }

@@ -11,7 +11,12 @@
  * end in a tag of three items, whose first two take the place of a collection's type and count, because libkvclient 0.3
  * rejects the whole reply if it finds an unknown type there:
  *
- *     "string", 0, "ReJSON-RL" */
+ *     "string", 0, "ReJSON-RL"
+ *
+ * A Bloom filter has no elements that could be listed. It is presented like a document with an empty text, and its tag
+ * has the number of its items:
+ *
+ *     "string", count, "MBbloom--" */
 #ifndef KV_PUBSUB_FEEDS_CONTENTS_H
 #define KV_PUBSUB_FEEDS_CONTENTS_H
 
@@ -28,7 +33,18 @@ struct contents {
 
 struct eval;
 
-/* Writes the KV.GET reply for a string or a JSON key. @value is as for eval_reply(). */
+/* Whether these commands list the elements of a key of @type. */
+static inline bool contents_has_elements(enum key_type type)
+{
+    return key_type_is_collection(type) && !key_type_has_chunks(type);
+}
+/* What they show of the stored @value of any other key. */
+static inline struct slice contents_value(enum key_type type, struct slice value)
+{
+    return type == KEY_BLOOM ? slice_of("", 0) : value;
+}
+
+/* Writes the KV.GET reply for a key without elements. @value is as for eval_reply(). */
 void contents_reply_value(struct eval *eval, enum key_type type, struct slice value,
                           uint64_t revision, int64_t ttl_ms);
 /* Writes the KV.GET reply for a collection, up to the array of elements. */
@@ -43,11 +59,12 @@ void contents_put_embedded(const struct contents *to, const struct metadata *met
 void contents_put_row(struct buf *out, const struct keydir_info *info,
                       const struct metadata *metadata);
 
-/* The number of items in the tag of a key of @type. Only a JSON key has a tag. */
+/* The number of items in the tag of a key of @type. */
 static inline uint32_t contents_tag_items(enum key_type type)
 {
-    return type == KEY_JSON ? 3 : 0;
+    return type == KEY_JSON || type == KEY_BLOOM ? 3 : 0;
 }
-void contents_put_tag(struct buf *out, enum key_type type);
+/* @value is as stored. */
+void contents_put_tag(struct buf *out, enum key_type type, struct slice value);
 
 #endif

@@ -381,7 +381,8 @@ static enum err stored_previous(struct core *core, struct feed *feed, struct sli
         }
         *budget -= 1 + (int64_t)(steps / WORK_SKIPS_PER_FEED_UNIT);
         if (err != OK) return err;
-        if (before.kind == EFFECT_PUT && !change_is_of_collection(&before)) {
+        if (before.kind == EFFECT_PUT &&
+            !key_type_is_collection(key_type_visible(effect_type(&before)))) {
             *type = effect_type(&before);
             return unpacking_value(core, &feed->previous, &before, at, value, budget);
         }
@@ -480,7 +481,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     } else if (effect->kind == EFFECT_PUT && !is_omitted) {
         if (!change_is_chunked(effect))
             err = unpacking_value(core, &feed->value, effect, revision, &value, budget);
-        if (err == OK) resp_put_bulk(rows, value);
+        if (err == OK) resp_put_bulk(rows, contents_value(effect_type(effect), value));
     } else if (effect->kind == EFFECT_FLUSH && feed->part != NULL) {
         put_slots(feed);
     } else {
@@ -499,7 +500,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
     const bool has_expiry = effect->kind == EFFECT_PUT || effect->kind == EFFECT_EXPIRE_AT;
     const int64_t offset_ms = store_offset(core->shard->store, revision);
     resp_put_int(rows, has_expiry ? moment_unix(offset_ms, effect->expiry_ms) : -1);
-    if (effect->kind == EFFECT_PUT) contents_put_tag(rows, effect_type(effect));
+    if (effect->kind == EFFECT_PUT) contents_put_tag(rows, effect_type(effect), effect->value);
     if (is_omitted) change_put_omitted(rows, feed->assembled.metadata.string_size);
     forget_values(core, feed);
     if (feed->row_count++ == 0) {

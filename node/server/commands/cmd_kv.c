@@ -124,7 +124,7 @@ void cmd_kv_get(struct eval *eval)
     if (!eval_revision(eval, &item, &revision)) return;
     revision = ownership_show_key(eval, eval->args[1], revision);
     if (!eval_any_value(eval, &item, &value)) return;
-    if (key_type_is_collection(item.type)) {
+    if (key_type_is_collection(item.type) && item.type != KEY_BLOOM) {
         get_collection(eval, &item, value, revision);
     } else {
         contents_reply_value(eval, item.type, value, revision, eval_ttl(eval, item.expiry_ms));
@@ -178,7 +178,7 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
     if (!eval_entry_value(range->eval, entry, &value)) return eval_wants_more(range->eval);
     /* It goes on only to ask for what else is missing. */
     if (range->eval->waits && info.type != KEY_CHUNKED_STRING) return true;
-    if (key_type_is_collection(info.type)) {
+    if (key_type_is_collection(info.type) && info.type != KEY_BLOOM) {
         struct metadata metadata;
         if (!read_metadata(range->eval, info.type, value, &metadata)) return false;
         if (info.type != KEY_CHUNKED_STRING ||
@@ -191,9 +191,9 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
     }
     resp_put_array(&range->out, 3 + contents_tag_items(info.type));
     resp_put_bulk(&range->out, info.key);
-    resp_put_bulk(&range->out, value);
+    resp_put_bulk(&range->out, contents_value(info.type, value));
     resp_put_int(&range->out, (int64_t)info.revision);
-    contents_put_tag(&range->out, info.type);
+    contents_put_tag(&range->out, info.type, value);
     return true;
 }
 
