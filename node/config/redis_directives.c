@@ -82,7 +82,8 @@ static const struct redis_directive directives[] = {
     {DIRECTIVE_REJECTED, "sentinel",
      .advice = "the server itself answers Sentinel clients, for the name in sentinel-master"},
     {DIRECTIVE_REJECTED, "loadmodule search-* ts-* bf-* cf-*",
-     .advice = "remove it; JSON and search are built in, and there are no other modules"},
+     .advice =
+         "remove it; JSON, search and Bloom filters are built in, and there are no other modules"},
     {DIRECTIVE_REJECTED, "tls-ciphers", .value = "", .except = "", .advice = CIPHERS_ADVICE},
     {DIRECTIVE_REJECTED, "tls-ciphersuites", .value = "", .except = "", .advice = CIPHERS_ADVICE},
     {DIRECTIVE_REJECTED, "tls-ca-cert-dir", .value = "", .except = "",

@@ -10,7 +10,7 @@
 extern const char version_commit[];
 
 /* The modules whose commands are built in, and the versions whose replies they follow. Clients check for these before
- * they use JSON.* or FT.*. */
-#define KV_MODULES(X) X("ReJSON", 20800) X("search", 21000)
+ * they use JSON.*, FT.* or BF.*. */
+#define KV_MODULES(X) X("ReJSON", 20800) X("search", 21000) X("bf", 20800)
 
 #endif

@@ -39,7 +39,8 @@ static void visit(void *context, const struct keydir_entry *found)
     if (last != NULL && size <= last->value) return;
     if (ownership_is_foreign(shard, visitor->stored, info.key)) return;
     struct workload_entry entry = {.value = size,
-                                   .extra = key_type_is_string(info.type) ? 0 : metadata.count,
+                                   .extra = key_type_has_chunks(info.type) ? metadata.added_count
+                                                                           : metadata.count,
                                    .shard = (uint8_t)shard->id,
                                    .database = (uint8_t)visitor->search->database,
                                    .type = (uint8_t)key_type_visible(info.type)};

@@ -59,7 +59,7 @@ bool metrics_of_waits(struct core *core, uint32_t at, struct metric_series *seri
 static const char *const families[] = {
     "string",     "hash",        "list",    "set",          "sorted-set", "stream", "geo",
     "bitmap",     "hyperloglog", "generic", "transactions", "scripting",  "kv",     "pubsub",
-    "connection", "server",      "cluster", "sentinel",     "json",       "search",
+    "connection", "server",      "cluster", "sentinel",     "json",       "search", "bloom",
 };
 
 struct family_sum {

@@ -217,7 +217,7 @@ static bool is_subkeys_sound(struct census *census, uint64_t *owned)
         const struct keydir_info info = keydir_info(entry);
         if (info.key.size < id.size || memcmp(info.key.data, id.data, id.size) != 0) break;
         const uint8_t section = info.key.data[ELEMENT_ID_SIZE];
-        if (census->type == KEY_CHUNKED_STRING) {
+        if (key_type_has_chunks(census->type)) {
             if (!is_chunk_sound(census, entry)) return false;
         } else if (section == ELEMENT_MASK) {
             census->counts[section]++;
@@ -271,7 +271,7 @@ static bool expand_block(struct census *census, const struct keydir_entry *entry
             return false;
         const struct slice name = keyed_block_key_in(&key, section);
         if (keydir_find(loose, name) != NULL ||
-            (census->type == KEY_CHUNKED_STRING &&
+            (key_type_has_chunks(census->type) &&
              !is_chunk_value_sound(census, name, element.value)))
             return false;
         keydir_put(loose, name, element.value, 0, 0, 0, (struct place){0}, NULL);
@@ -332,10 +332,10 @@ static bool is_sound(struct sim *sim, struct census *census, struct slice value,
         sim->counts.flat += census->metadata.flags == METADATA_FLAT;
         return is_embedded_sound(census->type, census->metadata);
     }
-    if (census->type == KEY_CHUNKED_STRING) {
+    if (key_type_has_chunks(census->type)) {
         sim->counts.chunked_strings++;
-        return string_chunk_metadata(value, &census->metadata) && is_keyed_sound(census, owned) &&
-               census->bit_count == census->metadata.bit_count;
+        return string_chunk_metadata_of(census->type, value, &census->metadata) &&
+               is_keyed_sound(census, owned) && census->bit_count == census->metadata.bit_count;
     }
     sim->counts.subkeys++;
     return keyed_block_is_type(census->type) ? is_keyed_sound(census, owned)

@@ -101,7 +101,7 @@ void room_add_change(struct room *room, const struct verifier *verifier,
     if (verifier_match(verifier, key, entry, &source) == CTL_MATCH_EQUAL) return;
     (void)add_key(room, key->database, key->key, &source, 1);
     const struct room_cost old = add_key(room, key->database, key->key, &key->copy, -1);
-    const bool may_be_staged = source.count > 1 || source.type == KEY_CHUNKED_STRING;
+    const bool may_be_staged = source.count > 1 || key_type_has_chunks(source.type);
     if (!may_be_staged || room->target->deletes_first || old.size <= room->peak.size) return;
     room->peak = old;
     room->peak_slot =

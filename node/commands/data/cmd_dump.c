@@ -125,6 +125,8 @@ void cmd_dump(struct eval *eval)
         .out = task_buf(eval), .room = &room, .type = key_type_visible(item.type)};
     if (item.type == KEY_STREAM) {
         cmd_dump_stream(eval, &writer);
+    } else if (item.type == KEY_BLOOM) {
+        cmd_dump_bloom(eval, &writer);
     } else if (item.type == KEY_CHUNKED_STRING) {
         dump_chunks(eval, &writer);
     } else if (key_type_is_collection(item.type) ? dump_collection(eval, &writer)
@@ -243,6 +245,7 @@ static void restore_expired(struct eval *eval, struct rdb_reader *reader)
 {
     struct element element;
     if (reader->type == KEY_STREAM) cmd_dump_restore_stream(eval, reader, 0, true);
+    if (reader->type == KEY_BLOOM) cmd_dump_restore_bloom(eval, reader, 0, true);
     if (reader->type == KEY_STRING) (void)measure_string(eval, rdb_sparse_open(reader));
     if (reader->type == KEY_JSON) (void)read_json(eval, reader);
     while (reader->type != KEY_STREAM && next(eval, reader, &element)) continue;
@@ -326,6 +329,8 @@ void cmd_restore(struct eval *eval)
     } else if (reader.type == KEY_JSON) {
         json_key_replace(eval, eval->database, eval->args[1], read_json(eval, &reader), expiry_ms,
                          EVENT_RESTORE);
+    } else if (reader.type == KEY_BLOOM) {
+        cmd_dump_restore_bloom(eval, &reader, expiry_ms, false);
     } else if (reader.type == KEY_STREAM) {
         cmd_dump_restore_stream(eval, &reader, expiry_ms, false);
     } else {

@@ -110,7 +110,8 @@ static const struct {
     {"e", "exists hexists hlen hstrlen kv.newer llen memory object scard sismember strlen touch "
           "type watch "
           "xlen zcard"},
-    {"r", "bitcount bitfield_ro bitpos digest dump expiretime geodist geohash geopos georadius_ro "
+    {"r", "bf.card bf.exists bf.info bf.mexists bf.scandump "
+          "bitcount bitfield_ro bitpos digest dump expiretime geodist geohash geopos georadius_ro "
           "georadiusbymember_ro geosearch get getbit getrange hexpiretime hget hgetall hkeys hmget "
           "hpexpiretime hpttl hrandfield hscan httl hvals json.arrindex json.arrlen json.debug "
           "json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type kv.get "
@@ -125,7 +126,8 @@ static const struct {
           "setrange srem unlink xack xackdel xadd xautoclaim xclaim xdel xdelex xgroup xsetid "
           "xcfgset xidmprecord xnack "
           "xtrim zadd zrem zremrangebylex zremrangebyrank zremrangebyscore"},
-    {"b", "bitfield blmpop blpop brpop bzmpop bzpopmax bzpopmin decr decrby delex delifeq eval "
+    {"b", "bf.add bf.insert bf.loadchunk bf.madd bf.reserve "
+          "bitfield blmpop blpop brpop bzmpop bzpopmax bzpopmin decr decrby delex delifeq eval "
           "getdel getex getset hgetdel hgetex hincrby hincrbyfloat incr incrby incrbyfloat increx "
           "json.arrappend json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget "
           "json.merge json.mset json.numincrby json.nummultby json.set json.strappend json.toggle "

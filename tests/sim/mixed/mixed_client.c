@@ -32,6 +32,7 @@ enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
                   {"ERR unknown command", MIXED_UNKNOWN_COMMAND},
                   {"ERR Unknown Redis command", MIXED_UNKNOWN_COMMAND},
                   {"ERR KV.ONCE inside a transaction", MIXED_FOREIGN_ONCE},
+                  {"require cluster version 9", MIXED_NOT_FINALIZED},
                   {"TOOBIG", MIXED_TOO_BIG}};
     for (size_t i = 0; reply->kind == RESP_ERROR && i < sizeof errors / sizeof errors[0]; i++) {
         if (mixed_has_text(reply->text, errors[i].word)) return errors[i].refusal;
@@ -380,6 +381,8 @@ static void read_key(struct mixed_client *client, uint32_t key)
     } reads[] = {{CHECK_TTL_MS, "PTTL $k"},
                  {CHECK_EXACT, "GET $k"},
                  {CHECK_EXACT, "JSON.GET $k"},
+                 {CHECK_EXACT, "BF.SCANDUMP $k 0"},
+                 {CHECK_EXACT, "BF.SCANDUMP $k 1"},
                  {CHECK_EXACT, "LRANGE $k 0 -1"},
                  {CHECK_PAIRS, "HGETALL $k"},
                  {CHECK_TTL_MS, "HPTTL $k FIELDS 4 m0 m1 m2 m4"},

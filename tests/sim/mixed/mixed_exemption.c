@@ -92,6 +92,11 @@ static bool is_about_outage(const struct mixed_anomaly *anomaly)
     return has_outage(anomaly) && !mixed_has_text(anomaly->text, "release");
 }
 
+static bool began_at_0_5(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->is_upgraded;
+}
+
 static bool is_read(const struct mixed_op *op)
 {
     return op->wrapper == MIXED_ALONE && op->keys != 0 && !may_write(op->parts);

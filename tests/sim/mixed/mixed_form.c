@@ -108,7 +108,9 @@ static void add_key(struct expansion *to, char letter)
         const uint32_t name = mixed_below(mixed, MIXED_NAMES);
         const bool is_used = (mixed->generator.used_names >> name & 1) != 0;
         const bool is_json = (mixed->generator.json_names >> name & 1) != 0;
+        const bool is_filter = (mixed->generator.filter_names >> name & 1) != 0;
         if (letter == name_letters[name] || (letter == 'J' && is_json) ||
+            (letter == 'C' && is_filter) ||
             (is_used && (letter == 'K' || (letter == 'D' && name_letters[name] != 'Y')))) {
             add_name(to, name);
             return;
@@ -323,7 +325,7 @@ void mixed_form_expand(struct mixed *mixed, struct mixed_part *part, const char 
             add(part, slice_of(word, size));
         } else if (word[1] == '$') { /* It escapes a dollar sign. */
             add(part, slice_of(word + 1, size - 1));
-        } else if (strchr(name_letters, word[1]) != NULL || word[1] == 'K' || word[1] == 'D') {
+        } else if (strchr(name_letters, word[1]) != NULL || strchr("CDK", word[1]) != NULL) {
             add_key(&to, word[1]);
         } else if (strchr("MVFQpsy", word[1]) != NULL) {
             add_several(&to, word[1]);
@@ -435,6 +437,15 @@ static void choose_names(struct mixed *mixed)
         if (is_spare || name_letters[i] == 'J') generator->json_names |= 1u << i;
     }
     generator->used_names |= generator->json_names;
+
+    /* Filters do the same. They may have to share one name. */
+    if ((mixed->features.families >> FAMILY_BLOOM & 1) == 0) return;
+    for (uint32_t i = 0; i < MIXED_NAMES; i++) {
+        if ((generator->used_names >> i & 1) == 0 && strchr("EZ", name_letters[i]) != NULL)
+            generator->filter_names |= 1u << i;
+    }
+    generator->filter_names |= 1u << (strchr(name_letters, 'G') - name_letters);
+    generator->used_names |= generator->filter_names;
 }
 
 static void choose_weights(struct mixed *mixed)
@@ -456,8 +467,9 @@ static void choose_weights(struct mixed *mixed)
 
 static void make_payloads(struct mixed *mixed)
 {
-    static const char *const commands[MIXED_PAYLOADS] = {"SET $k $u", "RPUSH $k $V", "HSET $k $p",
-                                                         "ZADD $k $s", "JSON.SET $k $ $j"};
+    static const char *const commands[MIXED_PAYLOADS] = {
+        "SET $k $u",  "RPUSH $k $V",      "HSET $k $p",
+        "ZADD $k $s", "JSON.SET $k $ $j", "BF.INSERT $k CAPACITY $n ITEMS $M"};
     struct slice args[MIXED_ARGS_MAX];
     for (uint32_t i = 0; i < MIXED_PAYLOADS; i++) {
         struct mixed_part part = {0};

@@ -17,7 +17,7 @@
 #define MIXED_MEMBERS_MAX 200u
 #define MIXED_ARGS_MAX 512u
 #define MIXED_FORMS_MAX 400u
-#define MIXED_PAYLOADS 5u
+#define MIXED_PAYLOADS 6u
 #define MIXED_TIMER_FIRST_S 1000
 #define MIXED_LONG_TTL_S 100000 /* Long TTLs are multiples of this. */
 
@@ -35,6 +35,7 @@ enum mixed_family {
     FAMILY_GEO,
     FAMILY_STREAM,
     FAMILY_JSON,
+    FAMILY_BLOOM,
     FAMILY_KEY, /* This and the following have no keys of their own. */
     FAMILY_SCAN,
     FAMILY_SEARCH,
@@ -85,6 +86,7 @@ enum mixed_refusal {
     MIXED_OOM,
     MIXED_DENIED,
     MIXED_TOO_BIG,
+    MIXED_NOT_FINALIZED,
     MIXED_UNKNOWN_COMMAND,
     MIXED_FOREIGN_ONCE,
 };
@@ -118,8 +120,8 @@ struct mixed_generator {
     char pattern[24];
     uint32_t weights[MIXED_FORMS_MAX];
     uint32_t weight_sum;
-    uint32_t used_names; /* A bit for each name of the seed's families. */
-    uint32_t json_names; /* Likewise for those that hold documents. */
+    uint32_t used_names;               /* A bit for each name of the seed's families. */
+    uint32_t json_names, filter_names; /* Likewise for those that hold documents and filters. */
     struct buf payloads[MIXED_PAYLOADS];
     struct buf timers; /* struct mixed_timer */
     uint32_t long_count, value_count;
