@@ -547,7 +547,8 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (needs_round) wait.read = shard->read_awaited = replica_read_request(shard->replica);
     if (shard->outbox.sealed < shard->outbox.bytes.size) {
         outbox_seal(&shard->outbox, wait.batch, wait.read);
-        wait.publishes = shard->is_sharded; /* See node/pubsub/pubsub_shards.h. */
+        /* See node/pubsub/pubsub_order.h. */
+        wait.publishes = shard->is_sharded || session_is_proxy(session);
         if (wait.publishes) {
             wait.change = shard->outbox.sealed_count;
             shard->outbox.held_count = wait.change - shard->outbox.taken_count;
