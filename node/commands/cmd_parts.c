@@ -16,12 +16,15 @@ bool cmd_parts_next(const struct eval *eval, const struct cmd_parts *parts, uint
                     struct cmd_part *part)
 {
     int64_t count = 0;
-    if (!slice_int64(eval->args[*at], &count) || count < -(int64_t)SPACE_DATABASES) return false;
-    const int64_t takes = count > 0 ? count : 1;
+    if (!slice_int64(eval->args[*at], &count) || count < TXN_MARK_SPUBLISH) return false;
+    const bool publishes = count <= TXN_MARK_PUBLISH;
+    const int64_t takes = count > 0 ? count : publishes ? 3 : 1;
     if (takes > (int64_t)parts->end - *at - 1) return false;
     *part = (struct cmd_part){.args = eval->args + *at + 1,
                               .count = count > 0 ? (uint32_t)count : 0,
-                              .selects = count < 0,
+                              .selects = count < 0 && !publishes,
+                              .publishes = publishes,
+                              .is_sharded = count == TXN_MARK_SPUBLISH,
                               .database = (uint8_t)(-1 - count)};
     *at += 1 + (uint32_t)takes;
     return true;

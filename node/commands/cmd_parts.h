@@ -13,6 +13,8 @@ struct cmd_part {
     uint32_t count;   /* 0: args[0] is a reply that is known already */
     bool selects;     /* It is that of a SELECT */
     uint8_t database; /* of this one. */
+    /* It is that of a PUBLISH, whose channel and message are args[1] and args[2]. */
+    bool publishes, is_sharded;
 };
 /* Those from argument @first to before @end, @count of them. */
 struct cmd_parts {

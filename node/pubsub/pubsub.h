@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/pubsub/pubsub_mirror.h"
 #include "node/pubsub/pubsub_peer.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/span.h"
@@ -69,6 +70,11 @@ struct pubsub {
     uint64_t backlog_size; /* Messages that wait for any peer, each counted once. */
     struct pubsub_sender senders[PEERS_MAX];
     struct pubsub_receiver receivers[PEERS_MAX];
+    struct pubsub_gap gaps[PEERS_MAX];
+    struct pubsub_order *order; /* pubsub_order.h; NULL until a message needs it. */
+    /* The counts in other cores (pubsub_mirror.h). */
+    struct pubsub_mirrors *mirrors; /* NULL: no core has a mirror. */
+    struct pubsub_mirror mirror;
 };
 
 static inline uint64_t pubsub_name_size_max(enum pubsub_kind kind)
@@ -116,11 +122,13 @@ void pubsub_deliver_to(struct core *core, struct slice channel, struct slice tex
 /* The same for a keyspace notification. Subscribers on the Cluster port get it only if it @is_in_share. */
 void pubsub_deliver_event(struct core *core, struct slice channel, struct slice text,
                           enum pubsub_audience audience, bool is_in_share);
-/* Publishes to the subscribers of all nodes. Returns true if local delivery is complete, and sets @count to the number
- * of receivers. Returns false if delivery is pending; head.publish of @session then receives the count later. @session
- * is NULL if the caller does not need that count. */
-bool pubsub_publish(struct core *core, struct session *session,
-                    const struct pubsub_message *published, uint64_t *count);
+/* Publishes a plain message of @session to the subscribers of all nodes. Its delivery may continue later. */
+void pubsub_publish(struct core *core, struct session *session,
+                    const struct pubsub_message *message);
+/* The same. Returns true if local delivery is complete, and sets @count to the number
+ * of receivers. Returns false if delivery is pending; head.publish of @session then receives the count later. */
+bool pubsub_publish_counted(struct core *core, struct session *session,
+                            const struct pubsub_message *published, uint64_t *count);
 /* True if @session must wait before it publishes: a queue is full, or its message would overtake those of a script. */
 bool pubsub_must_wait(struct core *core, const struct session *session);
 
@@ -129,7 +137,8 @@ void pubsub_turn(struct core *core);
 /* Delivers queued messages and serves the peers, within the budget of this event loop iteration. */
 void pubsub_work(struct core *core);
 
-/* The following count the subscribers of all nodes, or only local ones if @session is on the Cluster port. */
+/* The following count the subscribers of all nodes, or only local ones if @session is on the Cluster port.
+ * For a script, which may run on any node, @session is NULL, and pubsub_mirror_await() must have returned true. */
 
 /* How many would get @message now. Patterns are skipped once @steps of matching reaches @steps_max. */
 uint64_t pubsub_receivers(const struct core *core, const struct session *session,
@@ -140,9 +149,10 @@ uint64_t pubsub_listeners(const struct core *core, const struct session *session
                           enum pubsub_kind kind);
 /* Distinct patterns. */
 uint64_t pubsub_pattern_count(const struct core *core, const struct session *session);
-/* The @count channels that match, in an order of no meaning, as bulk strings; NULL: all. False: to compare them with
- * this pattern would take too long. */
-bool pubsub_list(const struct core *core, const struct session *session, enum pubsub_kind kind,
-                 const struct slice *pattern, uint64_t *count, struct buf *out);
+/* The @count channels that match and that @user may see, in no order, as bulk strings; NULL: all. False: to compare
+ * them with this pattern would take too long. */
+bool pubsub_list(const struct core *core, const struct session *session, const struct user *user,
+                 enum pubsub_kind kind, const struct slice *pattern, uint64_t *count,
+                 struct buf *out);
 
 #endif

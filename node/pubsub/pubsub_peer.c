@@ -2,6 +2,7 @@
 #include "node/pubsub/pubsub_inner.h"
 
 #include "node/config/config.h"
+#include "node/engine/shard.h"
 #include "node/runtime/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -22,11 +23,6 @@ struct outgoing {
     struct pubsub_message message; /* Its bytes are stored behind the struct. */
 };
 
-static uint64_t cost_of(const struct pubsub_message *message)
-{
-    return PUBSUB_MESSAGE_COST + message->channel.size + message->text.size;
-}
-
 static struct peer *peer_at(const struct core *core, uint32_t place)
 {
     return &core->peers->list[place];
@@ -42,7 +38,7 @@ static bool is_current(const struct core *core, const struct peer *peer)
 static void pop(struct pubsub *pubsub, struct pubsub_sender *sender)
 {
     struct outgoing *outgoing = sender->backlog[sender->first];
-    const uint64_t cost = cost_of(&outgoing->message);
+    const uint64_t cost = pubsub_cost_of(&outgoing->message);
     sender->first = (sender->first + 1) & (sender->capacity - 1);
     sender->backlog_size -= cost;
     sender->is_fragmenting = false;
@@ -67,8 +63,10 @@ static void close_sender(struct pubsub *pubsub, struct pubsub_sender *sender)
 
 void pubsub_peers_close(struct pubsub *pubsub)
 {
-    for (uint32_t place = 0; place < PEERS_MAX; place++)
+    for (uint32_t place = 0; place < PEERS_MAX; place++) {
         close_sender(pubsub, &pubsub->senders[place]);
+        pubsub_fence_close(pubsub, place);
+    }
 }
 
 /* Returns the sender for @place, or NULL if its connection is gone. */
@@ -107,6 +105,7 @@ void pubsub_peer_up(struct core *core, struct peer *peer)
 static void close_receiver(struct pubsub *pubsub, uint32_t place)
 {
     if (pubsub->receivers[place].stream == 0) return;
+    pubsub_fence_close(pubsub, place);
     pubsub->receivers[place] = (struct pubsub_receiver){0};
     pubsub->live_places &= ~(1u << place);
     pubsub_sync_forget(pubsub, place);
@@ -174,7 +173,7 @@ static bool send_whole(struct core *core, uint32_t place, const struct pubsub_me
     put_address(body, message);
     buf_append(body, message->text.data, message->text.size);
     (void)peer_frame_end(peer_at(core, place), start); /* It is small. */
-    pubsub_of(core)->senders[place].sent_cost += cost_of(message);
+    pubsub_of(core)->senders[place].sent_cost += pubsub_cost_of(message);
     return true;
 }
 
@@ -186,7 +185,7 @@ static void begin_fragments(struct core *core, uint32_t place, const struct pubs
     put_address(&head, message);
     sender->is_fragmenting = peer_send_asked(core->peers, peer_at(core, place), WIRE_MESSAGE,
                                              buf_slice(&head), message->text.size, sender->stream);
-    if (sender->is_fragmenting) sender->sent_cost += cost_of(message);
+    if (sender->is_fragmenting) sender->sent_cost += pubsub_cost_of(message);
     buf_close(&head);
 }
 
@@ -236,19 +235,24 @@ static void send_backlog(struct core *core, uint32_t place)
     if (sender->is_stalled) core->more = true;
 }
 
-static struct outgoing *copy_message(struct pubsub *pubsub, const struct pubsub_message *message)
+struct pubsub_message pubsub_copy_message(const struct pubsub_message *message, uint8_t *bytes)
 {
     const uint64_t channel_size = message->channel.size;
-    struct outgoing *outgoing = mem_alloc(sizeof *outgoing + channel_size + message->text.size);
-    uint8_t *bytes = (uint8_t *)(outgoing + 1);
     if (channel_size > 0) memcpy(bytes, message->channel.data, channel_size);
     if (message->text.size > 0)
         memcpy(bytes + channel_size, message->text.data, message->text.size);
+    return (struct pubsub_message){.kind = message->kind,
+                                   .channel = slice_of(bytes, channel_size),
+                                   .text = slice_of(bytes + channel_size, message->text.size)};
+}
+
+static struct outgoing *copy_message(struct pubsub *pubsub, const struct pubsub_message *message)
+{
+    struct outgoing *outgoing = mem_alloc(sizeof *outgoing + message->channel.size +
+                                          message->text.size);
     *outgoing = (struct outgoing){
-        .message = {.kind = message->kind,
-                    .channel = slice_of(bytes, channel_size),
-                    .text = slice_of(bytes + channel_size, message->text.size)}};
-    pubsub->backlog_size += cost_of(message);
+        .message = pubsub_copy_message(message, (uint8_t *)(outgoing + 1))};
+    pubsub->backlog_size += pubsub_cost_of(message);
     return outgoing;
 }
 
@@ -260,7 +264,7 @@ static void enqueue(struct core *core, struct pubsub_sender *sender, struct outg
                                         sizeof(struct outgoing *));
     }
     sender->backlog[(sender->first + sender->count++) & (sender->capacity - 1)] = outgoing;
-    sender->backlog_size += cost_of(&outgoing->message);
+    sender->backlog_size += pubsub_cost_of(&outgoing->message);
     outgoing->references++;
     pubsub_of(core)->is_due = true;
 }
@@ -282,23 +286,40 @@ static bool send_legacy(struct core *core, struct peer *peer, const struct pubsu
     return peer_frame_end(peer, start);
 }
 
-void pubsub_send(struct core *core, const struct pubsub_message *message)
+/* *@outgoing is the copy that the backlogs share, or NULL. Returns false if the peer has no sender. */
+static bool send_or_enqueue(struct core *core, uint32_t place, const struct pubsub_message *message,
+                            struct outgoing **outgoing)
 {
     struct pubsub *pubsub = pubsub_of(core);
+    struct pubsub_sender *sender = sender_at(core, place);
+    if (sender == NULL) return false;
+    if (sender->is_stalled && sender->backlog_size >= core->config->max_inflight_size) {
+        pubsub->dropped++;
+        return true;
+    }
+    sender->queued_cost += pubsub_cost_of(message);
+    if (sender->count > 0 || is_large(message) || !has_credit(sender) ||
+        !send_whole(core, place, message)) {
+        if (*outgoing == NULL) *outgoing = copy_message(pubsub, message);
+        enqueue(core, sender, *outgoing);
+    }
+    return true;
+}
+
+void pubsub_send_to(struct core *core, uint32_t place, const struct pubsub_message *message)
+{
+    struct outgoing *outgoing = NULL;
+    (void)send_or_enqueue(core, place, message, &outgoing);
+}
+
+void pubsub_send(struct core *core, const struct pubsub_message *message)
+{
     struct peers *peers = core->peers;
     struct outgoing *outgoing = NULL;
     for (uint32_t place = 0; place < peers->count; place++) {
-        if (!peer_exists(&peers->list[place])) continue;
-        struct pubsub_sender *sender = sender_at(core, place);
-        if (sender == NULL) {
-            if (!send_legacy(core, &peers->list[place], message)) pubsub->dropped++;
-        } else if (sender->is_stalled && sender->backlog_size >= core->config->max_inflight_size) {
-            pubsub->dropped++;
-        } else if (sender->count > 0 || is_large(message) || !has_credit(sender) ||
-                   !send_whole(core, place, message)) {
-            if (outgoing == NULL) outgoing = copy_message(pubsub, message);
-            enqueue(core, sender, outgoing);
-        }
+        if (peer_exists(&peers->list[place]) && !send_or_enqueue(core, place, message, &outgoing) &&
+            !send_legacy(core, &peers->list[place], message))
+            pubsub_of(core)->dropped++;
     }
 }
 
@@ -323,8 +344,9 @@ void pubsub_acknowledge(struct core *core, uint32_t place)
     uint8_t body[ACK_SIZE];
     const bool accepts = pubsub->queue_size < PUBLISH_QUEUE_SIZE;
     const uint64_t cost = accepts ? receiver->cost : receiver->acked_cost;
+    if (receiver->held == NULL) receiver->acked_sequence = receiver->mirrored_sequence;
     put_u64(body, receiver->stream);
-    put_u64(body + 8, receiver->sequence);
+    put_u64(body + 8, receiver->acked_sequence);
     put_u64(body + 16, cost);
     struct peer *peer = peer_at(core, place);
     /* If there is no connection, pubsub_peer_up() sends it. */
@@ -355,17 +377,19 @@ static enum err receive_message(struct core *core, uint32_t place, struct reader
     struct pubsub_receiver *receiver = &pubsub->receivers[place];
     const uint8_t kind = reader_u8(reader);
     const struct slice channel = reader_sized(reader);
-    if (reader->bad || (kind != PUBSUB_CHANNEL && kind != PUBSUB_SHARD)) return ERR_CORRUPT;
+    if (reader->bad || (kind != PUBSUB_CHANNEL && kind != PUBSUB_SHARD && kind != PUBSUB_FENCE))
+        return ERR_CORRUPT;
     const struct pubsub_message message = {
         .kind = kind,
         .channel = channel,
         .text = slice_of(reader->at, (uint64_t)(reader->end - reader->at))};
     if (channel.size > PUBSUB_CHANNEL_SIZE_MAX || message.text.size > VALUE_SIZE_MAX)
         return ERR_CORRUPT;
-    if (receiver->cost - receiver->acked_cost >= PUBSUB_WINDOW_SIZE) return ERR_CORRUPT;
-    receiver->cost += cost_of(&message);
+    if (kind == PUBSUB_FENCE && !pubsub_fence_is_valid(&message)) return ERR_CORRUPT;
+    if (receiver->cost + receiver->held_cost - receiver->acked_cost >= PUBSUB_WINDOW_SIZE)
+        return ERR_CORRUPT;
+    pubsub_fence_receive(core, place, &message, owner);
     if (receiver->cost - receiver->acked_cost >= ACK_COST) pubsub->is_due = true;
-    pubsub_deliver(core, &message, owner);
     return OK;
 }
 
@@ -393,6 +417,7 @@ enum err pubsub_receive(struct core *core, const struct wire_frame *frame)
     struct pubsub *pubsub = pubsub_of(core);
     struct peers *peers = core->peers;
     struct reader reader = reader_of(frame->body);
+    if (core->shard->id != 0) return OK; /* The counts in this core are its mirror. */
     if (frame->type == WIRE_PUBLISH) return receive_legacy(core, &reader);
     const struct peer *peer = peers_find(peers, frame->from);
     const uint64_t stream = reader_u64(&reader);
@@ -415,6 +440,7 @@ bool pubsub_peers_turn(struct core *core)
     bool owes_ack = false;
     for (uint32_t place = 0; place < core->peers->count; place++) {
         const struct pubsub_receiver *receiver = &pubsub->receivers[place];
+        owes_ack |= pubsub_fence_serve(core, place);
         if (sender_at(core, place) != NULL) send_backlog(core, place);
         if (receiver->cost - receiver->acked_cost < ACK_COST) continue;
         if (pubsub->queue_size < PUBLISH_QUEUE_SIZE) pubsub_acknowledge(core, place);

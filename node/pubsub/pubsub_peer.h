@@ -27,6 +27,7 @@
 #define PUBSUB_MESSAGE_COST 128u      /* A message costs this plus its channel and text. */
 
 struct core;
+struct held;
 struct outgoing;
 
 /* What this node sends to one peer. All zero while the peer is disconnected or of an older release. */
@@ -41,6 +42,7 @@ struct pubsub_sender {
     bool is_fragmenting; /* The first message is in the peer's lane. */
     bool is_stalled;
     uint64_t progress_ms;
+    uint64_t queued_cost; /* Of all messages so far, including the backlog. */
     uint64_t sent_cost, acked_cost;
     /* Subscriber counts. */
     struct list *next_change; /* In pubsub.changes; its head if all are sent. */
@@ -55,10 +57,22 @@ struct pubsub_sender {
 struct pubsub_receiver {
     uint64_t stream; /* 0: nothing on the current connection. */
     uint64_t node_id;
-    uint64_t sequence;
-    uint64_t cost, acked_cost;
-    uint64_t epoch;                 /* Counts in channels with an older epoch are void. */
+    /* A sequence number is acknowledged once the mirrors have its counts, and no message is held. */
+    uint64_t sequence, round_sequence, mirrored_sequence, acked_sequence;
+    uint64_t cost, acked_cost; /* Without the held messages. */
+    /* The messages from a fence on (pubsub_order.h). */
+    struct held *held, *last_held;
+    uint64_t held_cost;
+    uint64_t fence_ms;   /* When the fence gives up; 0: it has not waited yet. */
+    uint64_t fence_cost; /* What the stream that it waits for had delivered when that was set. */
+    uint64_t epoch;      /* Counts in channels with an older epoch are void. */
     uint64_t frame_count, heard_ms; /* peer.received_count, and when it last changed */
+};
+
+/* The messages of one peer for which no fence waits any more. */
+struct pubsub_gap {
+    uint64_t closed_stream; /* The last one that has ended. */
+    uint64_t stream, cost;  /* Those of this stream before this cost are late, and are dropped. */
 };
 
 /* Call when the outgoing connection to @peer is established. */

@@ -307,25 +307,23 @@ static bool is_full(struct core *core)
 static bool take_outbox(struct core *core)
 {
     struct shard *shard = core->shard;
-    const uint32_t taken_count = shard->outbox.taken_count;
+    const uint32_t held_count = shard->outbox.held_count;
     struct outbox_message next;
-    uint64_t count = 0;
     bool is_done = false;
     while (!is_full(core)) {
+        const bool is_held = shard->outbox.held_count > 0;
         is_done = !outbox_pop(&shard->outbox, shard->retired_seen, shard->confirmed_seen, &next);
         if (is_done) break;
         const struct pubsub_message message = {.kind = next.is_sharded ? PUBSUB_SHARD
                                                                        : PUBSUB_CHANNEL,
                                                .channel = next.channel,
                                                .text = next.text};
-        if (shard->is_sharded && shard->id == 0) pubsub_shards_note_message(core, &message);
-        (void)pubsub_publish(core, NULL, &message, &count); /* In its time. */
+        pubsub_publish_scripted(core, &message, is_held);
         if (work_pubsub_left(&shard->work) > 0) continue;
         core->more = true;
         break;
     }
-    if (shard->is_sharded && shard->outbox.taken_count != taken_count)
-        pubsub_shards_request_barrier(core);
+    if (shard->outbox.held_count != held_count) pubsub_shards_request_barrier(core);
     return is_done;
 }
 
@@ -353,9 +351,11 @@ NOINLINE void pubsub_work(struct core *core)
     if (!pubsub->is_due) return;
     pubsub_reap(core);
     const bool has_messages = pubsub_peers_turn(core);
+    const bool has_round = pubsub_mirror_serve(core);
     const bool has_changes = pubsub_sync_turn(core);
-    const bool has_barrier = core->shard->is_sharded && pubsub_shards_serve_barrier(core);
-    pubsub->is_due = has_messages || has_changes || has_barrier || !list_empty(&pubsub->closed);
+    const bool has_barrier = pubsub_order_serve(core);
+    pubsub->is_due = has_messages || has_round || has_changes || has_barrier ||
+                     !list_empty(&pubsub->closed);
 }
 
 /* ---- across nodes --------------------------------------------------------------------------------------------- */
@@ -369,7 +369,8 @@ bool pubsub_must_wait(struct core *core, const struct session *session)
     return outbox->start < outbox->sealed && session->wait_count > 0;
 }
 
-bool pubsub_publish(struct core *core, struct session *session,
+/* @session waits for the count, unless it is NULL. */
+static bool publish(struct core *core, struct session *session,
                     const struct pubsub_message *published, uint64_t *count)
 {
     struct message message = {.kind = published->kind,
@@ -391,6 +392,28 @@ bool pubsub_publish(struct core *core, struct session *session,
     *count = message.count;
     if (!is_known && session != NULL) session->head.publish.number = message.number;
     return is_known;
+}
+
+bool pubsub_publish_counted(struct core *core, struct session *session,
+                            const struct pubsub_message *published, uint64_t *count)
+{
+    pubsub_order_note_plain(core, session, published);
+    return publish(core, session, published, count);
+}
+
+void pubsub_publish(struct core *core, struct session *session,
+                    const struct pubsub_message *message)
+{
+    uint64_t count = 0;
+    pubsub_order_note_plain(core, session, message);
+    (void)publish(core, NULL, message, &count);
+}
+
+void pubsub_publish_scripted(struct core *core, const struct pubsub_message *message, bool is_held)
+{
+    uint64_t count = 0;
+    if (core->shard->id == 0) pubsub_order_note_scripted(core, message, is_held);
+    (void)publish(core, NULL, message, &count);
 }
 
 void pubsub_deliver(struct core *core, const struct pubsub_message *received, struct buf *owner)

@@ -18,15 +18,6 @@
 #define CLASS_OWN (1u << 31) /* Release 0.3 ignores it. */
 #define NOTIFICATION_PREFIX "__key"
 
-enum kind { KIND_MESSAGE = 1, KIND_ACK, KIND_SUBSCRIBE, KIND_EVENTS, KIND_BARRIER, KIND_CONFIRMED };
-
-/* The messages that a barrier covers. */
-struct barrier_batch {
-    uint64_t shards;
-    uint32_t counts[SHARDS_MAX]; /* outbox.taken_count of each. */
-    bool has_subscribers;        /* Otherwise no peer need confirm them. */
-};
-
 struct event_subscriber {
     uint64_t node, until_ms;
     uint32_t classes;
@@ -39,10 +30,7 @@ struct pubsub_shards {
     uint64_t delivered_sizes[SHARDS_MAX];
     uint64_t owed_acks; /* A bit for each shard. */
     uint64_t renew_ms, map_version;
-    uint64_t new_master_ms;                  /* Of the share, when subscribers were last checked. */
-    struct barrier_batch requested, awaited; /* One barrier is pending at a time. */
-    uint64_t awaited_costs[PEERS_MAX]; /* pubsub_sender.sent_cost after the awaited messages. */
-    uint64_t awaited_sequence;         /* 0: they are not all sent. */
+    uint64_t new_master_ms; /* Of the share, when subscribers were last checked. */
     /* Other cores. */
     uint64_t unacknowledged_size;
     struct event_subscriber subscribers[SHARD_NODES_MAX];
@@ -66,7 +54,7 @@ bool pubsub_shards_is_full(struct core *core)
 void pubsub_shards_publish(struct core *core, const struct pubsub_message *message)
 {
     struct buf body = {0};
-    buf_u8(&body, KIND_MESSAGE);
+    buf_u8(&body, PUBSUB_BUS_MESSAGE);
     buf_u8(&body, message->kind == PUBSUB_SHARD);
     buf_sized(&body, message->channel);
     buf_sized(&body, message->text);
@@ -79,13 +67,11 @@ static void receive_message(struct core *core, const struct bus_message *message
                             struct reader *reader)
 {
     struct pubsub_shards *state = state_of(core);
-    uint64_t count = 0;
     struct pubsub_message published = {.kind = reader_u8(reader) != 0 ? PUBSUB_SHARD
                                                                       : PUBSUB_CHANNEL};
     published.channel = reader_sized(reader);
     published.text = reader_sized(reader);
-    pubsub_shards_note_message(core, &published);
-    (void)pubsub_publish(core, NULL, &published, &count); /* Nobody waits for the count. */
+    pubsub_publish_scripted(core, &published, true);
     state->delivered_sizes[message->from.shard] += message->body.size;
     if (state->delivered_sizes[message->from.shard] >= WINDOW_SIZE / 4)
         state->owed_acks |= 1ull << message->from.shard;
@@ -95,7 +81,7 @@ static void send_acks(struct core *core, struct pubsub_shards *state)
 {
     if (pubsub_of(core)->queue_size >= PUBLISH_QUEUE_SIZE || pubsub_has_backlog(core)) return;
     for (; state->owed_acks != 0; state->owed_acks &= state->owed_acks - 1) {
-        uint8_t body[9] = {KIND_ACK};
+        uint8_t body[9] = {PUBSUB_BUS_ACK};
         const struct bus_address to = {.node = bus_self(core).node,
                                        .shard = (uint8_t)__builtin_ctzll(state->owed_acks)};
         put_u64(body + 1, state->delivered_sizes[to.shard]);
@@ -113,7 +99,7 @@ static void receive_ack(struct pubsub_shards *state, uint64_t size)
 
 /* ---- the barrier ------------------------------------------------------------------------------ */
 
-static void send_count(struct core *core, uint8_t shard, enum kind kind, uint32_t count)
+static void send_count(struct core *core, uint8_t shard, enum pubsub_bus_kind kind, uint32_t count)
 {
     uint8_t body[5] = {(uint8_t)kind};
     put_u32(body + 1, count);
@@ -121,73 +107,19 @@ static void send_count(struct core *core, uint8_t shard, enum kind kind, uint32_
              slice_of(body, sizeof body));
 }
 
-static void receive_barrier(struct core *core, uint8_t shard, uint32_t count)
-{
-    struct barrier_batch *requested = &state_of(core)->requested;
-    requested->shards |= 1ull << shard;
-    requested->counts[shard] = count;
-    pubsub_of(core)->is_due = true;
-}
-
 void pubsub_shards_request_barrier(struct core *core)
 {
     const uint32_t count = core->shard->outbox.taken_count;
-    if (bus_self(core).shard == 0) {
-        receive_barrier(core, 0, count);
+    if (core->shard->id == 0) {
+        pubsub_order_request(core, 0, count);
     } else {
-        send_count(core, 0, KIND_BARRIER, count);
+        send_count(core, 0, PUBSUB_BUS_BARRIER, count);
     }
 }
 
-void pubsub_shards_note_message(struct core *core, const struct pubsub_message *message)
+void pubsub_shards_confirm(struct core *core, uint8_t shard, uint32_t count)
 {
-    const struct pubsub *pubsub = pubsub_of(core);
-    if (pubsub_find(pubsub, message->channel, message->kind) != NULL ||
-        spans_first(&pubsub->patterns, message->channel) != NULL)
-        state_of(core)->requested.has_subscribers = true;
-}
-
-/* A peer acknowledges a sequence number after the messages that were sent before it, but not those in the backlog. */
-static bool is_confirmed(struct core *core, struct pubsub_shards *state)
-{
-    struct pubsub *pubsub = pubsub_of(core);
-    if (state->awaited_sequence != 0) return pubsub->confirmed_sequence >= state->awaited_sequence;
-    for (uint32_t place = 0; place < PEERS_MAX; place++) {
-        const struct pubsub_sender *sender = &pubsub->senders[place];
-        /* The cost of a large message is added when its first fragment is sent. */
-        if (sender->count > 0 && !sender->is_stalled &&
-            sender->sent_cost <= state->awaited_costs[place])
-            return false;
-    }
-    state->awaited_sequence = pubsub_sync_next_sequence(pubsub);
-    core->more = true;
-    return false;
-}
-
-bool pubsub_shards_serve_barrier(struct core *core)
-{
-    struct pubsub_shards *state = state_of(core);
-    const struct pubsub_sender *senders = pubsub_of(core)->senders;
-    while ((state->awaited.shards | state->requested.shards) != 0) {
-        if (state->awaited.shards == 0) {
-            state->awaited = state->requested;
-            state->requested = (struct barrier_batch){0};
-            state->awaited_sequence = 0;
-            for (uint32_t place = 0; place < PEERS_MAX; place++)
-                state->awaited_costs[place] = senders[place].sent_cost +
-                                              senders[place].backlog_size;
-        }
-        if (state->awaited.has_subscribers && !is_confirmed(core, state)) return true;
-        for (; state->awaited.shards != 0; state->awaited.shards &= state->awaited.shards - 1) {
-            const uint8_t shard = (uint8_t)__builtin_ctzll(state->awaited.shards);
-            if (shard == 0) {
-                pubsub_release_scripts(core, state->awaited.counts[0]);
-            } else {
-                send_count(core, shard, KIND_CONFIRMED, state->awaited.counts[shard]);
-            }
-        }
-    }
-    return false;
+    send_count(core, shard, PUBSUB_BUS_CONFIRMED, count);
 }
 
 /* ---- keyspace notifications ------------------------------------------------------------------- */
@@ -211,7 +143,7 @@ void pubsub_shards_send_events(struct core *core)
 void pubsub_shards_add_event(struct core *core, const struct pubsub_event *event)
 {
     struct buf *events = &state_of(core)->events;
-    if (events->size == 0) buf_u8(events, KIND_EVENTS);
+    if (events->size == 0) buf_u8(events, PUBSUB_BUS_EVENTS);
     buf_u32(events, event->class | (event->is_own ? CLASS_OWN : 0));
     buf_u8(events, event->database);
     buf_sized(events, event->name);
@@ -266,7 +198,7 @@ static void expire_subscriptions(struct pubsub_shards *state, uint64_t now_ms)
 /* Changing the source can drop or repeat events, so a source is kept for as long as it is up. */
 static void subscribe(struct core *core, struct pubsub_shards *state, uint8_t shard)
 {
-    uint8_t body[5] = {KIND_SUBSCRIBE};
+    uint8_t body[5] = {PUBSUB_BUS_SUBSCRIBE};
     const uint64_t self = bus_self(core).node;
     uint64_t *source = &state->sources[shard];
     if (*source == 0 || !shard_status_is_up(core, shard, *source))
@@ -309,6 +241,7 @@ void pubsub_shards_turn(struct core *core)
     struct pubsub_shards *state = state_of(core);
     const struct shard_map *map = core->sharding->map;
     const uint64_t now_ms = core->now_ms;
+    pubsub_mirror_turn(core);
     if (bus_self(core).shard != 0) {
         if (state->classes != 0) expire_subscriptions(state, now_ms);
         return;
@@ -333,15 +266,17 @@ void pubsub_shards_receive(struct core *core, const struct bus_message *message)
     struct reader reader = reader_of(message->body);
     const uint8_t kind = reader_u8(&reader);
     const bool is_local = message->from.node == message->to.node;
+    if (is_local) pubsub_mirror_receive(core, message->from.shard, kind, &reader);
     if (message->to.shard == 0) {
-        if (kind == KIND_MESSAGE && is_local) receive_message(core, message, &reader);
-        if (kind == KIND_BARRIER && is_local)
-            receive_barrier(core, message->from.shard, reader_u32(&reader));
-        if (kind == KIND_EVENTS) receive_events(core, message->from, &reader);
+        if (kind == PUBSUB_BUS_MESSAGE && is_local) receive_message(core, message, &reader);
+        if (kind == PUBSUB_BUS_BARRIER && is_local)
+            pubsub_order_request(core, message->from.shard, reader_u32(&reader));
+        if (kind == PUBSUB_BUS_EVENTS) receive_events(core, message->from, &reader);
     } else {
-        if (kind == KIND_ACK && is_local) receive_ack(state_of(core), reader_u64(&reader));
-        if (kind == KIND_CONFIRMED && is_local) pubsub_release_scripts(core, reader_u32(&reader));
-        if (kind == KIND_SUBSCRIBE)
+        if (kind == PUBSUB_BUS_ACK && is_local) receive_ack(state_of(core), reader_u64(&reader));
+        if (kind == PUBSUB_BUS_CONFIRMED && is_local)
+            pubsub_release_scripts(core, reader_u32(&reader));
+        if (kind == PUBSUB_BUS_SUBSCRIBE)
             receive_subscription(core, message->from.node, reader_u32(&reader));
     }
 }

@@ -10,8 +10,7 @@
  *   5 BARRIER    u32 outbox.taken_count: confirm the messages so far
  *   6 CONFIRMED  u32 the same number: all nodes have them
  *
- * The next script of a connection may run on another node, whose messages could overtake those of the previous one.
- * So in a sharded cluster, the reply of a script is held until all nodes that are not stalled have its messages. */
+ * pubsub_order.h describes the barrier, and pubsub_mirror.h the other kinds. */
 #ifndef KV_PUBSUB_PUBSUB_SHARDS_H
 #define KV_PUBSUB_PUBSUB_SHARDS_H
 
@@ -37,10 +36,6 @@ void pubsub_shards_send_events(struct core *core);
 
 /* In any core. Call after taking messages from the outbox. Their replies are released when all nodes have them. */
 void pubsub_shards_request_barrier(struct core *core);
-/* In core 0. Call for each message of a script. */
-void pubsub_shards_note_message(struct core *core, const struct pubsub_message *message);
-/* In core 0. Advances the barrier, and returns true while one is pending. */
-bool pubsub_shards_serve_barrier(struct core *core);
 
 void pubsub_shards_turn(struct core *core);
 void pubsub_shards_receive(struct core *core, const struct bus_message *message);

@@ -44,6 +44,7 @@ void pubsub_request_acks(struct core *core)
 void pubsub_sync_note(struct pubsub *pubsub, struct channel *channel)
 {
     bool has_peers = false;
+    pubsub_mirror_note(pubsub, channel);
     unlist(pubsub, channel);
     channel->sequence = pubsub_sync_next_sequence(pubsub);
     for (uint32_t place = 0; place < PEERS_MAX; place++) {
@@ -171,17 +172,15 @@ static void sweep(struct core *core)
     if (pubsub->next_sweep != NULL) core->more = true;
 }
 
-static void set_count(struct core *core, uint32_t place, struct slice name, enum pubsub_kind kind,
-                      uint32_t count)
+void pubsub_sync_set_count(struct pubsub *pubsub, uint32_t place, struct slice name,
+                           enum pubsub_kind kind, uint32_t count)
 {
-    struct pubsub *pubsub = pubsub_of(core);
     struct channel *channel = pubsub_find(pubsub, name, kind);
-    /* Every node limits its own subscriptions, so only a faulty peer gets here. */
-    const uint64_t size_max = (1 + (uint64_t)peers_others(core->peers)) * PUBSUB_SIZE_MAX;
-    if (channel == NULL && (count == 0 || pubsub->size >= size_max)) return;
+    if (channel == NULL && count == 0) return;
     if (channel == NULL) channel = pubsub_make(pubsub, name, kind);
     pubsub_sync_clear_void(pubsub, channel);
     channel->remote[place] = count;
+    pubsub_mirror_note(pubsub, channel);
     if (count == 0) pubsub_prune(pubsub, channel);
 }
 
@@ -190,6 +189,8 @@ enum err pubsub_sync_receive(struct core *core, uint32_t place, struct reader *r
     struct pubsub *pubsub = pubsub_of(core);
     const uint64_t sequence = reader_u64(reader);
     const uint8_t reset = reader_u8(reader);
+    /* Every node limits its own subscriptions, so only a faulty peer exceeds this. */
+    const uint64_t size_max = (1 + (uint64_t)peers_others(core->peers)) * PUBSUB_SIZE_MAX;
     if (reader->bad || reset > 1) return ERR_CORRUPT;
     if (reset == 1) pubsub_sync_forget(pubsub, place);
     while (reader->at != reader->end) {
@@ -198,17 +199,24 @@ enum err pubsub_sync_receive(struct core *core, uint32_t place, struct reader *r
         const struct slice name = reader_sized(reader);
         if (reader->bad || kind >= PUBSUB_KINDS) return ERR_CORRUPT;
         if (name.size > pubsub_name_size_max(kind)) return ERR_CORRUPT;
-        set_count(core, place, name, kind, count);
+        if (count == 0 || pubsub->size < size_max || pubsub_find(pubsub, name, kind) != NULL)
+            pubsub_sync_set_count(pubsub, place, name, kind, count);
     }
-    pubsub->receivers[place].sequence = sequence;
-    pubsub_acknowledge(core, place);
+    struct pubsub_receiver *receiver = &pubsub->receivers[place];
+    receiver->sequence = sequence;
+    if (pubsub->mirrors != NULL) {
+        pubsub->is_due = true;
+    } else {
+        receiver->round_sequence = receiver->mirrored_sequence = sequence;
+        pubsub_acknowledge(core, place);
+    }
     return OK;
 }
 
 bool pubsub_sync_turn(struct core *core)
 {
     struct pubsub *pubsub = pubsub_of(core);
-    uint64_t confirmed = pubsub->sequence;
+    uint64_t confirmed = pubsub_mirror_sequence(pubsub);
     uint64_t sent = pubsub->sequence;
     bool is_behind = false;
     for (uint32_t place = 0; place < PEERS_MAX; place++) {

@@ -16,6 +16,7 @@ struct sharding {
     struct handoffs *handoffs;
     struct global *global;
     struct pubsub_shards *pubsub;
+    struct node_calls *node_calls;
     struct slot_shares *shares;
     struct shard_reports *reports;
     struct shard_sums *sums;

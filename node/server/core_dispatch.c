@@ -672,9 +672,7 @@ static enum core_result run_direct(struct core *core, struct session *session,
 
 static enum router_result route(struct core *core, struct session *session, const struct call *call)
 {
-    if (session->local_replies.publish_count > 0 && !txn_is_open(session) &&
-        run_ahead_may_publish(call))
-        return ROUTER_LATER;
+    if (!txn_is_open(session) && run_ahead_delays_script(core, session, call)) return ROUTER_LATER;
     if ((call->command->flags & CMD_BLOCKS) != 0 && !txn_is_open(session))
         note_worker(core, session, call);
     (void)workers_include(&core->relay->workers, session); /* The router reads client.is_worker. */
@@ -717,7 +715,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
     if (routing == ROUTER_LATER)
         return head->next_wait != WAIT_NONE ? CORE_LATER : core_defer(session, WAIT_ROUTING);
     if (!is_client && command->key_first == 0) {
-        routed_note_copy(core, session, command);
+        routed_note_copy(core, session, call);
         bool closes = false;
         const char *refusal = routed_refusal(core, session, call, &closes);
         if (refusal != NULL) return reject_routed(session, refusal, closes);

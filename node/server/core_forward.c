@@ -125,9 +125,9 @@ NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct ses
         return core_fail(session, ACL_TOO_OLD_TEXT);
     }
     if (!forward_knows_database(leader, session)) return core_fail(session, DATABASES_TOO_OLD_TEXT);
-    if (session->forward.queue.count >= FORWARD_COUNT_MAX ||
-        (session->local_replies.publish_count > 0 && run_ahead_may_publish(call)))
+    if (session->forward.queue.count >= FORWARD_COUNT_MAX)
         return core_defer(session, WAIT_PIPELINE);
+    if (run_ahead_delays_script(core, session, call)) return CORE_LATER;
     if (request.size > FORWARD_SIZE_MAX) {
         return core_fail(
             session,

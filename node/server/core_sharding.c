@@ -19,6 +19,7 @@
 #include "node/sharding/migration/migration.h"
 #include "node/sharding/router/handoff.h"
 #include "node/sharding/router/router.h"
+#include "node/transactions/scripting/node_call.h"
 #include "node/transactions/twopc/twopc.h"
 
 void core_bus_bytes(struct core *core, const uint8_t *data, uint64_t size)
@@ -44,6 +45,7 @@ static void dispatch(struct core *core, const struct bus_message *message)
     case BUS_CONTROL: control_receive(core, message); break;
     case BUS_GLOBAL: global_receive(core, message); break;
     case BUS_PUBSUB: pubsub_shards_receive(core, message); break;
+    case BUS_NODE_CALL: node_call_receive(core, message); break;
     case BUS_TOPOLOGY: slot_share_receive(core, message); break;
     case BUS_HISTORY: touches_import(core->shard, message->body); break;
     case BUS_POISON: poison_receive_local(core, message->body); break;
@@ -73,6 +75,7 @@ NOINLINE void core_sharding_turn(struct core *core)
     wake_at(sharding, migration_turn(core));
     wake_at(sharding, global_turn(core));
     pubsub_shards_turn(core);
+    node_call_turn(core);
     wake_at(sharding, router_turn(core));
     wake_at(sharding, shard_reports_turn(core));
     wake_at(sharding, shard_backup_turn(core));
@@ -119,6 +122,7 @@ void core_sharding_close(struct core *core)
     shard_backup_close(core);
     shard_reports_close(core);
     pubsub_shards_close(core);
+    node_call_close(core);
     slot_share_close(core);
     global_close(core);
     migration_close(core);

@@ -5,6 +5,7 @@
 #include "node/commands/multi/txn.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/within.h"
+#include "node/pubsub/pubsub_order.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/role.h"
 #include "node/server/core_inner.h"
@@ -80,12 +81,12 @@ static void publish(struct core *core, struct session *session, struct slice req
     resp_parser_init(&parser);
     CHECK(resp_parse(&parser, &limits, request) == RESP_OK);
     const struct pubsub_message message = message_of(command_find(parser.args[0]), parser.args);
-    uint64_t count = pubsub_receivers(core, session, &message, RECOUNT_STEPS_MAX, &steps);
+    const uint64_t count = pubsub_receivers(core, session, &message, RECOUNT_STEPS_MAX, &steps);
     resp_put_int(&session->out, (int64_t)count);
 
     /* This sends the messages of earlier scripts first. Backpressure has applied when the command was attached. */
     (void)pubsub_must_wait(core, session);
-    (void)pubsub_publish(core, NULL, &message, &count); /* The delivery may continue later. */
+    pubsub_publish(core, session, &message);
     resp_parser_close(&parser);
 }
 
@@ -110,7 +111,7 @@ bool run_ahead_publish(struct core *core, struct session *session, const struct 
     return true;
 }
 
-NOINLINE bool run_ahead_may_publish(const struct call *call)
+static NOINLINE bool may_publish(const struct call *call)
 {
     struct within within;
     struct getkeys_part part;
@@ -121,6 +122,16 @@ NOINLINE bool run_ahead_may_publish(const struct call *call)
     } while (command != NULL && command->kind != COMMAND_SCRIPT);
     within_close(&within);
     return command != NULL;
+}
+
+bool run_ahead_delays_script(struct core *core, struct session *session, const struct call *call)
+{
+    if (session->local_replies.publish_count == 0 && core->pubsub->order == NULL) return false;
+    if (call->command->kind == COMMAND_ORDINARY ||
+        !(txn_large_is_running(session) || may_publish(call)))
+        return false;
+    if (session->local_replies.publish_count > 0) return !session_defer(session, WAIT_PIPELINE);
+    return pubsub_order_must_wait(core, session) && !session_defer(session, WAIT_PEERS);
 }
 
 /* ---- SELECT ----------------------------------------------------------------------------------- */

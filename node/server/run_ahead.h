@@ -18,7 +18,8 @@ bool run_ahead_admits(struct core *core, struct session *session, const struct c
 bool run_ahead_publish(struct core *core, struct session *session, const struct call *call);
 /* Forwards a SELECT behind the pending requests. False: likewise. */
 bool run_ahead_select(struct core *core, struct session *session, const struct call *call);
-/* True if @call could publish a message, which must not overtake an attached PUBLISH. */
-bool run_ahead_may_publish(const struct call *call);
+/* True, with a reason for the wait, if @call must not be sent to another node or shard yet. It has a script, whose
+ * messages could overtake an attached PUBLISH, or one that other nodes do not have. */
+bool run_ahead_delays_script(struct core *core, struct session *session, const struct call *call);
 
 #endif

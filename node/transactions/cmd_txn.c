@@ -202,6 +202,15 @@ static uint64_t reply_max(const struct eval *eval)
     return limit < forward_max ? limit : forward_max;
 }
 
+/* The message is rolled back, or sent, with those of the transaction's scripts. */
+static COLD void add_message(struct eval *eval, const struct cmd_part *part)
+{
+    outbox_encode(
+        eval->write_set != NULL ? &eval_job_of(eval)->messages : &eval->shard->outbox.bytes,
+        &(struct outbox_message){
+            .is_sharded = part->is_sharded, .channel = part->args[1], .text = part->args[2]});
+}
+
 void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin)
 {
     struct eval_mark mark;
@@ -218,6 +227,7 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
                 eval->session, eval->selected, part.args, part.count);
         if (part.count == 0) {
             if (part.selects) databases_select(eval, part.database);
+            if (part.publishes) add_message(eval, &part);
             buf_append(eval->out, part.args[0].data, part.args[0].size);
         } else if (!eval_nested(eval, part.args, part.count, eval->out)) {
             if (eval->overflows || !eval_wants_more(eval)) break;
@@ -254,6 +264,12 @@ struct unpacked {
     struct resp_parser *parser;
 };
 
+static bool is_valid_message(const struct eval *eval, const struct cmd_part *part)
+{
+    return (eval->command->flags & CMD_WRITE) != 0 &&
+           part->args[1].size <= PUBSUB_CHANNEL_SIZE_MAX && part->args[2].size <= VALUE_SIZE_MAX;
+}
+
 /* Looks at the whole command before anything of it is carried out: another node sent it. */
 static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *unpacked,
                          struct cmd_parts *parts)
@@ -277,6 +293,7 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
         if (!next_part(eval, parts, &at, &part)) return false;
         charge(eval, 1 + part.count / WORK_ELEMENTS_PER_UNIT);
         if (part.selects && eval->session->mode == CLIENT_MODE_CLUSTER) return false;
+        if (part.publishes && !is_valid_message(eval, &part)) return false;
         if (part.count == 0) continue;
         command = command_find_again(part.args[0], command);
         if (command == NULL || !cmd_kv_txn_may_write(command, part.args, part.count)) continue;
@@ -312,6 +329,12 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
                                            number_int_text(part.database, number)};
             database = part.database;
             refusal = access_check_part(eval->core, eval->session, database, select, 2, "multi",
+                                        &steps, text);
+        }
+        if (part.publishes) {
+            const struct slice publish[] = {slice_text(part.is_sharded ? "spublish" : "publish"),
+                                            part.args[1], part.args[2]};
+            refusal = access_check_part(eval->core, eval->session, database, publish, 3, "multi",
                                         &steps, text);
         }
         if (part.count == 0) continue;

@@ -4,6 +4,7 @@
         cluster.run("MOVE", 5, 1)
 """
 
+import functools
 import json
 import re
 from collections.abc import Iterable
@@ -88,6 +89,14 @@ class ShardedCluster(harness.Cluster):
             name = self.shards()[shard]["leader"]
             return self.node(name) if name and self.node(name).alive() else None
         return wait_until(f"shard {shard} has a leader", find, 30)
+
+    def lead(self, *nodes: Node) -> None:
+        """Makes these nodes the leaders of the shards 0, 1, and so on, and waits until all running nodes know it."""
+        def is_settled(shard: int, name: str) -> bool:
+            self.kvctl("leader", "transfer", name, "--shard", str(shard), timeout=90)
+            return all(self.shards(node)[shard]["leader"] == name for node in self.alive())
+        for shard, node in enumerate(nodes):
+            wait_until(f"{node.name} leads shard {shard}", functools.partial(is_settled, shard, node.name), 90)
 
     def wait_replicas(self, shard: int, *names: str) -> None:
         """Waits until exactly these nodes have a replica, and all of them vote."""

@@ -1,39 +1,195 @@
 #!/usr/bin/env python3
-"""The order of the messages that scripts publish in a split database."""
+"""What scripts see of subscribers and of their node in each shard, and the order of their messages."""
 
 import itertools
+import re
+import select
 import unittest
 
 import harness
-from harness import wait_until
+import network
+from harness import Client, Cluster, ReplyError, wait_until
 from sharding import PATIENT, ShardedCluster
 
 PATIENCE = 90
 COUNT = 600
 KEYS = ("b", "c", "a")  # One in each third of the slots.
+CALL = "return redis.call(unpack(ARGV))"
+LONG_CALL = f"for i = 1, 300000 do end {CALL}"
+LIBRARY = "#!lua name=calls\nredis.register_function('call', function(_, args) return redis.call(unpack(args)) end)"
 
 
-class Order(unittest.TestCase):
-    def test_scripts_of_one_connection_on_different_leaders(self):
-        with ShardedCluster(3, 3, [0], **PATIENT) as cluster:
-            for shard, node in enumerate(cluster.nodes):
-                def leads(shard=shard, node=node):
-                    cluster.kvctl("leader", "transfer", node.name, "--shard", str(shard), timeout=PATIENCE)
-                    return cluster.shard_leader(shard) is node
-                wait_until(f"{node.name} leads shard {shard}", leads, PATIENCE)
-            subscribers = [self.enterContext(node.client(PATIENCE)) for node in cluster.nodes]
-            for subscriber in subscribers:
-                subscriber.call("SUBSCRIBE", "events")
-            # A large message travels in fragments, so the next one would overtake it.
-            script = "redis.call('PUBLISH', 'events', ARGV[1] .. string.rep(' ', ARGV[2]))"
-            commands = [("EVAL", script, 1, key, number, 300_000 if number % 50 == 0 else 0)
-                        for number, key in zip(range(COUNT), itertools.cycle(KEYS))]
-            with cluster.nodes[1].client(PATIENCE) as client:
-                self.assertEqual([None] * COUNT, client.pipeline(commands))
-            for subscriber in subscribers:
-                numbers = [int(subscriber.read()[2]) for _ in range(COUNT)]
-                self.assertEqual([], [pair for pair in enumerate(numbers) if pair[0] != pair[1]][:10])
+class Case(unittest.TestCase):
+    def connect(self, node):
+        return self.enterContext(node.client(PATIENCE))
+
+    def split(self, **options):
+        """Node i leads shard i, which has KEYS[i]."""
+        cluster = self.enterContext(ShardedCluster(3, 3, [0], **PATIENT, **options))
+        cluster.lead(*cluster.nodes)
+        return cluster
+
+
+class Counts(Case):
+    def test_a_confirmed_subscription_counts_at_once_in_every_shard(self):
+        cluster = self.split()
+        cluster.nodes[0].call("FUNCTION", "LOAD", LIBRARY, timeout=PATIENCE)
+        clients = [self.connect(node) for node in cluster.nodes]
+        subscribers = [self.connect(node) for node in cluster.nodes]
+        forms = [("EVAL", CALL), ("EVAL", LONG_CALL), ("FCALL", "call")]
+        kinds = [("SUBSCRIBE", "PUBLISH"), ("PSUBSCRIBE", "PUBLISH"), ("SSUBSCRIBE", "SPUBLISH")]
+        cases = itertools.product(subscribers, clients, KEYS, forms, kinds)
+        for number, (subscriber, client, key, form, (subscribe, publish)) in enumerate(cases):
+            subscriber.call(subscribe, number)
+            self.assertEqual(client.call(*form, 1, key, publish, number, "news"), 1, (key, form, publish))
+            self.assertEqual(subscriber.read()[-1], b"news")
+            subscriber.call(subscribe.replace("SUB", "UNSUB"), number)
+            self.assertEqual(client.call(*form, 1, key, publish, number, "news"), 0, (key, form, publish))
+
+    def test_a_new_leader_counts_all_of_many_subscriptions(self):
+        cluster = self.split()
+        first, second, third = cluster.nodes
+        subscriber, client = self.connect(first), self.connect(first)
+        subscriber.pipeline([("PSUBSCRIBE", f"room:{number}") for number in range(5000)])
+        self.connect(second).call("PSUBSCRIBE", "lost")
+
+        def counts():
+            return [client.call("EVAL_RO", CALL, 1, key, "PUBSUB", "NUMPAT") for key in KEYS]
+        self.assertEqual(counts(), [5001] * 3)
+        second.kill()
+        cluster.shard_leader(1)
+        wait_until("the node's subscriber is gone", lambda: third.call("PUBSUB", "NUMPAT") == first.call("PUBSUB", "NUMPAT") == 5000)
+        self.assertEqual(counts(), [5000] * 3)
+        second.start().wait_serving(PATIENCE)
+        cluster.lead(second, second, second)
+        wait_until("the node knows the subscribers", lambda: second.call("PUBSUB", "NUMPAT") == 5000)
+        self.assertEqual(counts(), [5000] * 3)
+
+    def test_a_script_on_the_cluster_port_counts_the_subscribers_of_all_nodes(self):
+        cluster = self.split()
+        for node in cluster.nodes:
+            self.connect(node).call("SSUBSCRIBE", "news")
+        for node, key in zip(cluster.nodes, KEYS):
+            with Client(node.cluster_client_port, PATIENCE) as client:
+                self.assertEqual(client.call("EVAL", CALL, 1, key, "SPUBLISH", "news", 1), 3)
+
+
+class NodeState(Case):
+    def test_every_shard_reports_on_the_whole_node(self):
+        cluster = self.enterContext(ShardedCluster(1, 3, [0], **PATIENT))
+        (node,) = cluster.nodes
+        client = self.connect(node)
+        self.connect(node).call("SUBSCRIBE", "news")
+        client.call("MSET", *(word for key in KEYS for word in (key, 1)))
+        client.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
+        client.call("CONFIG", "SET", "slowlog-log-slower-than", 60_000_000)
+
+        def fields(text):
+            return re.findall(rb"\n((?:connected_clients|pubsub_channels|run_id|tcp_port|db0):[^,\r]*)", text)
+        wait_until("all keys are reported", lambda: {b"db0:keys=3", b"connected_clients:2"} <= set(fields(client.call("INFO"))))
+        wanted, slow_count = fields(client.call("INFO")), client.call("SLOWLOG", "LEN")
+        self.assertGreater(slow_count, 0)
+        many = "local n = 0 for i = 1, 50 do redis.call('incr', KEYS[1]) n = n + redis.call('slowlog', 'len') end return n"
+        for key in KEYS:
+            for script in CALL, LONG_CALL:
+                self.assertEqual(fields(client.call("EVAL", script, 1, key, "INFO")), wanted)
+            self.assertEqual((client.call("EVAL", many, 1, key), client.call("GET", key)), (50 * slow_count, b"51"))
+            replies = client.pipeline([("MULTI",), ("INCR", key), *[("EVAL", CALL, 1, key, "SLOWLOG", "LEN")] * 2, ("EXEC",)])
+            self.assertEqual(replies[-1], [52, slow_count, slow_count])
+            with Client(node.cluster_client_port, PATIENCE) as other:
+                for name in "MYID", "SLOTS", "MYSHARDID":
+                    self.assertEqual(other.call("EVAL", CALL, 1, key, "CLUSTER", name), other.call("CLUSTER", name))
+            wait_until("that connection is closed", lambda: fields(client.call("INFO")) == wanted)
+        reset = "return {redis.call('slowlog', 'len'), redis.call('slowlog', 'reset'), redis.call('slowlog', 'len')}"
+        self.assertEqual(client.call("EVAL", reset, 1, KEYS[1]), [slow_count, "OK", 0])
+
+    def test_a_kill_counts_once_and_fails_only_if_no_shard_runs_a_script(self):
+        cluster = self.enterContext(ShardedCluster(1, 3, [0], script_time_limit=60_000, **PATIENT))
+        client, runner = (self.connect(cluster.nodes[0]) for _ in range(2))
+        with self.assertRaisesRegex(ReplyError, "NOTBUSY"):
+            client.call("FUNCTION", "KILL")
+        runner.send("EVAL", "while true do end", 1, KEYS[1])
+        replies = []
+        wait_until("the script is killed", lambda: replies.extend(client.pipeline([("SCRIPT", "KILL")])) or replies[-1] == "OK")
+        self.assertRegex(str(runner.read()), "killed")
+
+        # A shard's statistics arrive together, so those of the kills come with these.
+        for key in KEYS:
+            client.call("STRLEN", key)
+        wait_until("all shards have reported", lambda: b"cmdstat_strlen:calls=3," in client.call("INFO", "commandstats"))
+        text = client.call("INFO", "commandstats", "errorstats").decode()
+        self.assertRegex(text, r"function\|kill:calls=1,.*failed_calls=1\b")
+        self.assertRegex(text, rf"script\|kill:calls={len(replies)},.*failed_calls={len(replies) - 1}\b")
+        self.assertIn(f"errorstat_NOTBUSY:count={len(replies)}\r", text)
+
+
+class Order(Case):
+    def expect_order(self, client, subscribers, keys):
+        """A key of None stands for a plain message. A large message travels in fragments, so the next would overtake it."""
+        for subscriber in subscribers:
+            subscriber.call("SUBSCRIBE", "events")
+        texts = [f"{number}{' ' * (300_000 if number % 25 == 0 else 0)}" for number in range(COUNT)]
+        commands = [("EVAL", CALL, 1, key, "PUBLISH", "events", text) if key else ("PUBLISH", "events", text)
+                    for text, key in zip(texts, itertools.cycle(keys))]
+        for first in range(0, COUNT, 100):
+            self.assertEqual([len(subscribers)] * 100, client.pipeline(commands[first:first + 100]))
+        for subscriber in subscribers:
+            numbers = [int(subscriber.read()[2]) for _ in range(COUNT)]
+            self.assertEqual([], [pair for pair in enumerate(numbers) if pair[0] != pair[1]][:10])
+
+    def test_one_connection_on_different_leaders(self):
+        cluster = self.split()
+        self.expect_order(self.connect(cluster.nodes[1]), [self.connect(node) for node in cluster.nodes], [*KEYS, None])
+
+    def test_one_connection_on_a_follower_without_shards(self):
+        cluster = self.enterContext(Cluster(**PATIENT))
+        cluster.wait_connected()
+        self.expect_order(self.connect(cluster.followers()[0]), [self.connect(node) for node in cluster.nodes], ["k", None])
+
+    def test_messages_that_pile_up_for_a_paused_node(self):
+        cluster = self.enterContext(Cluster(**PATIENT))
+        cluster.wait_connected()
+        near, far = cluster.followers()
+        publisher, subscriber = self.connect(near), self.connect(far)
+        subscriber.call("SUBSCRIBE", "news")
+        far.pause()
+        for number in 0, 2, 4:
+            publisher.call("PUBLISH", "news", number)
+            publisher.call("EVAL", CALL, 0, "PUBLISH", "news", number + 1)
+        far.resume()
+        self.assertEqual([int(subscriber.read()[2]) for _ in range(6)], list(range(6)))
+
+    def test_a_message_on_a_silent_link_is_never_delivered_after_a_later_one(self):
+        links = self.enterContext(network.Network())
+        cluster = self.split(network=links, insecure="yes")
+        leader, near, far = cluster.nodes
+        cluster.lead(leader, leader, leader)
+        publisher, subscriber = self.connect(near), self.connect(far)
+        subscriber.call("SUBSCRIBE", "news")
+
+        links.drop(near, far)
+        publisher.pipeline([("PUBLISH", "news", "late"), ("EVAL", CALL, 1, KEYS[1], "PUBLISH", "news", "second")])
+        self.assertEqual(subscriber.read()[2], b"second")
+        links.heal()
+        wait_until("the link works", lambda: publisher.call("PUBLISH", "news", "third") is not None and
+                   select.select([subscriber.socket], [], [], 0.2)[0], PATIENCE)
+        self.assertEqual(subscriber.read()[2], b"third")
+
+    def test_a_transaction_publishes_in_the_order_of_its_commands(self):
+        cluster = self.split()
+        subscriber = self.connect(cluster.nodes[2])
+        subscriber.call("SUBSCRIBE", "news")
+        for node, key, other in itertools.product(cluster.nodes[:2], KEYS, KEYS[:2]):
+            replies = self.connect(node).pipeline([
+                ("MULTI",), ("PUBLISH", "news", 0), ("EVAL", CALL, 1, key, "PUBLISH", "news", 1), ("PUBLISH", "news", 2),
+                ("EVAL", LONG_CALL if node is cluster.nodes[0] else CALL, 1, key, "PUBLISH", "news", 3), ("SET", other, 1),
+                ("PUBLISH", "news", 4), ("EXEC",)])
+            self.assertEqual(replies[-1], [1, 1, 1, 1, "OK", 1])
+            self.assertEqual([int(subscriber.read()[2]) for _ in range(5)], list(range(5)))
 
 
 if __name__ == "__main__":
+    network.enter()
+    if network.is_entered():
+        network.run("ip", "link", "set", "lo", "up")
     harness.main()

@@ -38,6 +38,22 @@ static void receive_valid(struct core *core, bool is_message, struct slice bytes
     buf_close(&body);
 }
 
+/* A fence (pubsub_order.h) among this node, the peer and a third node. */
+static void receive_fence(struct core *core, struct slice bytes)
+{
+    const uint64_t nodes[] = {core->peers->self.node_id, PEER_ID, PEER_ID + 1};
+    struct reader reader = reader_of(bytes);
+    struct buf body = {0};
+    buf_u64(&body, 1);
+    buf_u8(&body, PUBSUB_KINDS);
+    buf_u32(&body, 32);
+    for (int i = 0; i < 2; i++) buf_u64(&body, nodes[reader_u8(&reader) % 3]);
+    buf_u64(&body, reader_u8(&reader) % 3);
+    buf_u64(&body, 64u * reader_u8(&reader));
+    receive(core, WIRE_MESSAGE, buf_slice(&body));
+    buf_close(&body);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const char *const commands[] = {"SUBSCRIBE a b",   "PSUBSCRIBE * a", "SSUBSCRIBE a",
@@ -55,7 +71,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         const struct slice bytes = reader_bytes(&reader, want < left ? want : left);
         if (what % 8 < 3) receive(core, WIRE_MESSAGE + what % 8, bytes);
         if (what % 8 == 3 || what % 8 == 4) receive_valid(core, what % 8 == 3, bytes);
-        if (what % 8 == 5) pubsub_peer_lost(core, PEER_ID);
+        if (what % 8 == 5 && what < 128) pubsub_peer_lost(core, PEER_ID);
+        if (what % 8 == 5 && what >= 128) receive_fence(core, bytes);
         if (what % 8 > 5) (void)fixture_say_as(&fixture, what / 64 % 2, commands[what / 8 % 8]);
         core_check(core);
     }

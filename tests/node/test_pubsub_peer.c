@@ -206,3 +206,144 @@ TEST(pubsub_peer, a_message_does_not_overtake_those_of_a_pipelined_script)
     EXPECT_TRUE(first != NULL && strstr(first, "second") != NULL);
     trio_close(&trio);
 }
+
+/* ---- the order of one connection's messages ---- */
+
+#define SCRIPT(text) "EVAL \"return redis.call('publish', 'c', '" text "')\" 0\r\n"
+
+/* Node 0 leads, node 1 publishes and node 2 subscribes. The link from @slow to node 2 then passes almost nothing. */
+static void open_with_slow_link(struct trio *trio, int slow)
+{
+    open_large(trio);
+    (void)trio_ask(trio, 2, "SUBSCRIBE c\r\n", 10);
+    trio->members[slow].to[2].rate = 1;
+    publish(trio, 1, slow == 1 ? 64 * KIB : 1, '-');
+    (void)trio_ask(trio, 1, "", 5);
+}
+
+static bool precedes(const char *text, const char *first, const char *second)
+{
+    const char *at = strstr(text, first);
+    return at != NULL && strstr(at, second) != NULL;
+}
+
+/* The end of what the subscriber has received. */
+static const char *heard_last(struct trio *trio)
+{
+    const char *text = heard(trio, 2);
+    const size_t size = strlen(text);
+    return size > 200 ? text + size - 200 : text;
+}
+
+TEST(pubsub_peer, a_script_waits_until_the_peers_have_the_plain_messages)
+{
+    struct trio trio;
+    open_with_slow_link(&trio, 1);
+    EXPECT_TEXT(trio_ask(&trio, 1, "PUBLISH c first\r\n" SCRIPT("second"), 300), ":1\r\n");
+    trio.members[1].to[2].rate = MIB;
+    EXPECT_TEXT(trio_ask(&trio, 1, "", 50), ":1\r\n");
+    EXPECT_TRUE(precedes(heard_last(&trio), "first", "second"));
+    trio_close(&trio);
+}
+
+TEST(pubsub_peer, a_plain_message_does_not_overtake_that_of_a_forwarded_script)
+{
+    struct trio trio;
+    open_with_slow_link(&trio, 0);
+    EXPECT_TEXT(trio_ask(&trio, 1, SCRIPT("first") "PUBLISH c second\r\n", 50), "");
+    trio.members[0].to[2].rate = MIB;
+    EXPECT_TEXT(trio_ask(&trio, 1, "", 50), ":1\r\n:1\r\n");
+    EXPECT_TRUE(precedes(heard_last(&trio), "first", "second"));
+    trio_close(&trio);
+}
+
+TEST(pubsub_peer, a_script_without_subscribers_waits_for_no_peer)
+{
+    struct trio trio;
+    trio_open(&trio);
+    trio.members[2].is_frozen = true;
+    EXPECT_TEXT(trio_ask(&trio, 1, "PUBLISH c a\r\n" SCRIPT("b") "PUBLISH c c\r\n", 50),
+                ":0\r\n:0\r\n:0\r\n");
+    trio_close(&trio);
+}
+
+/* Node 2 holds the script's message behind a fence, so the barriers of both other nodes give up on it. */
+static void open_with_fence(struct trio *trio)
+{
+    open_with_slow_link(trio, 1);
+    EXPECT_TEXT(
+        trio_ask(trio, 1, "PUBLISH c first\r\n" SCRIPT("second"), 2 * PUBSUB_STALL_MS + 200),
+        ":1\r\n:1\r\n");
+    EXPECT_TRUE(strstr(heard(trio, 2), "second") == NULL);
+}
+
+TEST(pubsub_peer, a_stalled_node_restores_the_order)
+{
+    struct trio trio;
+    open_with_fence(&trio);
+    trio.members[1].to[2].rate = MIB;
+    trio_run(&trio, 50);
+    EXPECT_TRUE(precedes(heard_last(&trio), "first", "second"));
+    EXPECT_EQ(pubsub_at(&trio, 2)->dropped, 0);
+    trio_close(&trio);
+}
+
+TEST(pubsub_peer, a_fence_gives_up_and_the_late_messages_are_dropped)
+{
+    struct trio trio;
+    open_with_fence(&trio);
+    trio_run(&trio, PUBSUB_SILENT_MS);
+    EXPECT_TRUE(strstr(heard(&trio, 2), "second") != NULL);
+    trio.members[1].to[2].rate = MIB;
+    (void)trio_ask(&trio, 1, "PUBLISH c third\r\n", 50);
+    const char *text = heard(&trio, 2);
+    EXPECT_TRUE(strstr(text, "third") != NULL && strstr(text, "first") == NULL);
+    EXPECT_EQ(pubsub_at(&trio, 2)->dropped, 2);
+    trio_close(&trio);
+}
+
+TEST(pubsub_peer, a_fence_does_not_wait_for_a_closed_connection)
+{
+    struct trio trio;
+    open_with_slow_link(&trio, 1);
+    trio.members[1].to[2].rate = MIB;
+    trio_run(&trio, 10);
+    trio.members[1].to[2].is_swallowed = true;
+    (void)trio_ask(&trio, 1, "PUBLISH c first\r\n" SCRIPT("second"), PUBSUB_STALL_MS + 200);
+    EXPECT_TRUE(strstr(heard_last(&trio), "second") == NULL);
+    reconnect(&trio, 1, 2);
+    EXPECT_TRUE(strstr(heard_last(&trio), "second") != NULL);
+    trio_close(&trio);
+}
+
+TEST(pubsub_peer, a_node_of_release_0_5_gets_no_fence)
+{
+    struct trio trio;
+    open_large(&trio);
+    trio.members[2].core->peers->self_level = WIRE_LEVEL_CHUNKS;
+    trio_run(&trio, 1200);
+    (void)trio_ask(&trio, 2, "SUBSCRIBE c\r\n", 10);
+    trio.members[1].to[2].is_swallowed = true;
+    (void)trio_ask(&trio, 1, "PUBLISH c first\r\n" SCRIPT("second"), PUBSUB_STALL_MS + 200);
+    EXPECT_TRUE(strstr(heard(&trio, 2), "second") != NULL);
+    trio_close(&trio);
+}
+
+TEST(pubsub_peer, a_transaction_keeps_the_order_of_plain_and_scripted_messages)
+{
+    struct trio trio;
+    trio_open(&trio);
+    (void)trio_ask(&trio, 2, "SUBSCRIBE c\r\n", 10);
+    for (int at = 0; at < 2; at++) {
+        (void)trio_ask(
+            &trio, at,
+            "MULTI\r\nPUBLISH c first\r\n" SCRIPT("second") "PUBLISH c third\r\nEXEC\r\n", 50);
+        const char *text = heard(&trio, 2);
+        EXPECT_TRUE(precedes(text, "first", "second") && precedes(text, "second", "third"));
+        (void)trio_ask(
+            &trio, at,
+            "WATCH k\r\nINCR k\r\nMULTI\r\nPUBLISH c aborted\r\n" SCRIPT("aborted") "EXEC\r\n", 50);
+        EXPECT_TEXT(heard(&trio, 2), "");
+    }
+    trio_close(&trio);
+}

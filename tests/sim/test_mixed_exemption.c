@@ -374,20 +374,6 @@ TEST(mixed_exemption, an_outage_leaves_a_cache_stale_only_until_its_reset)
         IS_EXEMPT(STALE_CACHE, .op = read, .ms = due_ms, .end_at = (NOW_MS + 3000) * SIM_MS));
 }
 
-TEST(mixed_exemption, with_shards_no_message_overtakes_that_of_a_script)
-{
-    reset();
-    const struct mixed_op *plain = add("publish c m", 0, SHARD_0);
-    struct mixed_op *script = add("publish c m", 0, SHARD_0);
-    script->wrapper = MIXED_SCRIPT;
-    assert_true(IS_EXEMPT(MESSAGE_ORDER, .op = script, .earlier = plain));
-    assert_false(IS_EXEMPT(MESSAGE_ORDER, .op = plain, .earlier = script));
-
-    sim.options.shards = false;
-    assert_true(IS_EXEMPT(MESSAGE_ORDER, .op = plain, .earlier = script));
-    assert_false(IS_EXEMPT(MESSAGE_ORDER, .op = plain, .earlier = plain));
-}
-
 TEST(mixed_exemption, a_transaction_that_writes_locks_the_database_that_it_scans)
 {
     reset();

@@ -10,6 +10,7 @@
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/multi/txn_inner.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
@@ -21,7 +22,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 
-#define ANSWER_SIZE_MAX (64u * KIB)  /* of a command that is answered here, */
+#define ANSWER_SIZE_MAX (1u * MIB)   /* of a command that is answered here, */
 #define ANSWERS_SIZE_MAX (32u * MIB) /* and of the whole request */
 #define COUNT_STEPS_MAX (1u * MIB)   /* of comparing channels with patterns, in one transaction */
 #define REQUEST_ARGS_MAX 131072u     /* Leaders below WIRE_LEVEL_LARGE accept no more. */
@@ -33,8 +34,9 @@ STATIC_CHECK(3 + 2 * TXN_WATCHES_MAX + 2 +
                  REQUEST_ARGS_MAX,
              "what EXEC becomes is a command like any other");
 STATIC_CHECK(TXN_SIZE_MAX + ANSWERS_SIZE_MAX + 4 * MIB <= FORWARD_SIZE_MAX, "it can travel");
-STATIC_CHECK(ANSWER_SIZE_MAX <= KEY_SIZE_MAX && TXN_PIECE_SIZE <= KEY_SIZE_MAX,
+STATIC_CHECK(ANSWER_SIZE_MAX <= ARGUMENT_SIZE_MAX && TXN_PIECE_SIZE <= KEY_SIZE_MAX,
              "every node takes such an argument");
+STATIC_CHECK(-TXN_MARK_PUBLISH > SPACE_DATABASES, "the marks differ from those of SELECT");
 
 /* As a bulk string. */
 static void token_put(const struct txn_token *token, struct buf *out)
@@ -247,6 +249,8 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;
+    if (writes && !queued->is_local && command->kind != COMMAND_ORDINARY)
+        txn->script_end = txn->count;
     txn->writes = txn->writes || writes;
     txn->walks = txn->walks || walks;
     txn->reads_applied = txn->reads_applied || reads_applied;
@@ -341,18 +345,26 @@ bool txn_watched(struct core *core, struct session *session, struct slice reques
 
 /* ---- EXEC --------------------------------------------------------------------------------------------- */
 
-/* PUBLISH in a transaction: remembers the message, and answers how many clients would get it now. */
-static void note_message(struct eval *eval, struct txn_messages *messages)
+/* PUBLISH in a transaction: answers how many clients would get the message now. Returns the mark of a part that
+ * carries the message, or 0 if there is none, or if it is added to @messages. */
+static int note_message(struct eval *eval, const struct txn_queued *queued,
+                        struct txn_messages *messages)
 {
+    const struct txn *txn = eval->session->txn;
     struct pubsub_message message;
-    if (!cmd_publish_parse(eval, &message)) return;
+    if (!cmd_publish_parse(eval, &message)) return 0;
+    const uint64_t count = pubsub_receivers(eval->core, eval->session, &message, COUNT_STEPS_MAX,
+                                            &messages->steps);
+    resp_put_int(eval->out, (int64_t)count);
+    if (queued - txn->list < txn->script_end &&
+        cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE))
+        return message.kind == PUBSUB_SHARD ? TXN_MARK_SPUBLISH : TXN_MARK_PUBLISH;
+
     resp_put_bulk(&messages->bulks, message.channel);
     resp_put_bulk(&messages->bulks, message.text);
     buf_u8(&messages->kinds, message.kind == PUBSUB_SHARD ? TXN_SHARDED : '-');
     messages->count++;
-    const uint64_t count = pubsub_receivers(eval->core, eval->session, &message, COUNT_STEPS_MAX,
-                                            &messages->steps);
-    resp_put_int(eval->out, (int64_t)count);
+    return 0;
 }
 
 void txn_read_queued(const struct txn *txn, const struct txn_queued *queued, struct buf *request,
@@ -410,10 +422,11 @@ static bool put_diagnostic_reply(struct txn_diagnostics *diagnostics, struct buf
     return true;
 }
 
-void txn_answer_here(struct core *core, struct session *session, const struct txn_queued *queued,
-                     struct buf *out, struct txn_messages *messages)
+uint32_t txn_answer_here(struct core *core, struct session *session,
+                         const struct txn_queued *queued, struct buf *out,
+                         struct txn_messages *messages)
 {
-    if (queued->is_diagnostic && put_diagnostic_reply(&session->txn->diagnostics, out)) return;
+    if (queued->is_diagnostic && put_diagnostic_reply(&session->txn->diagnostics, out)) return 2;
 
     struct resp_parser parser;
     struct buf request = {0};
@@ -424,8 +437,9 @@ void txn_answer_here(struct core *core, struct session *session, const struct tx
     struct eval eval = eval_begin(core->shard, session, command, parser.args, parser.arg_count);
     eval.out = &reply;
     const uint8_t mute = session->mute;
+    int message_mark = 0;
     if (command->kind == COMMAND_PUBLISH) {
-        note_message(&eval, messages);
+        message_mark = note_message(&eval, queued, messages);
     } else if (out->size <= ANSWERS_SIZE_MAX) {
         command->function(&eval);
     }
@@ -449,12 +463,15 @@ void txn_answer_here(struct core *core, struct session *session, const struct tx
         audited_note(core, session, eval.args, eval.count, buf_slice(&reply));
     char mark[8];
     (void)snprintf(mark, sizeof mark, "%d",
-                   session->database == eval.selected ? 0 : -1 - session->database);
+                   session->database == eval.selected ? message_mark : -1 - session->database);
     resp_put_text(out, mark);
     resp_put_bulk(out, buf_slice(&reply));
+    const uint32_t count = message_mark != 0 ? 4 : 2;
+    for (uint32_t i = 2; i < count; i++) resp_put_bulk(out, eval.args[i - 1]);
     resp_parser_close(&parser);
     buf_close(&request);
     buf_close(&reply);
+    return count;
 }
 
 /* The @count arguments in @body as one array, cut into pieces that are arguments; gives how many. */
@@ -501,8 +518,7 @@ void txn_request(struct core *core, struct session *session, struct buf *out)
     for (uint32_t i = 0; i < txn->count; i++) {
         const struct txn_queued *queued = &txn->list[i];
         if (queued->is_local) {
-            txn_answer_here(core, session, queued, &body, &messages);
-            args += 2;
+            args += txn_answer_here(core, session, queued, &body, &messages);
         } else {
             resp_put_decimal(&body, queued->arg_count);
             buf_append(&body, txn->queue.data + queued->offset, queued->size);

@@ -5,7 +5,8 @@
  *
  *   exec  name (one of TXN_EXEC_*)   a key, for MOVED   count of watched keys   {key  token}...   commands
  *         command: count of its arguments, the arguments;  or 0 and a reply, for what was answered where it was queued;
- *         or -1 - database and a reply, for a SELECT: the commands behind it are of that database
+ *         or -1 - database and a reply, for a SELECT: the commands behind it are of that database;
+ *         or TXN_MARK_PUBLISH or TXN_MARK_SPUBLISH, a reply, a channel and a message, for one that precedes a script
  *
  * Commands with more arguments than one command may have follow a TXN_PACKED, as one RESP array cut into pieces.
  *
@@ -48,6 +49,11 @@ struct shard;
 #define TXN_PUBLISH "\r\npublish"
 /* If any came from SPUBLISH, a last argument has one byte per message, and this byte marks them. */
 #define TXN_SHARDED 's'
+
+/* The leader sends the messages of scripts, so it also sends those that must arrive before them. From
+ * WIRE_LEVEL_FINALIZE on. */
+#define TXN_MARK_PUBLISH (-17)
+#define TXN_MARK_SPUBLISH (-18)
 
 #define TXN_PACKED "*"
 #define TXN_STAGED "@"

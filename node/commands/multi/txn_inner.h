@@ -61,6 +61,7 @@ struct txn {
     bool is_large;      /* It does not fit in one request. */
     uint32_t count;
     uint32_t capacity;
+    uint32_t script_end; /* Behind the last command that may publish from a script; 0: none. */
     uint64_t arg_count;
     struct txn_queued *list;
     struct buf queue;
@@ -98,9 +99,11 @@ const char *txn_denial_of(struct core *core, const struct session *session,
                           const struct txn_queued *queued, uint64_t *steps, char *text);
 /* Copies the reply to the next diagnostic, which txn_answer_here() then does not execute. */
 void txn_add_diagnostic_reply(struct core *core, struct txn *txn, struct slice reply);
-/* Executes a queued command about the connection or this node, and appends the part that stands for it. */
-void txn_answer_here(struct core *core, struct session *session, const struct txn_queued *queued,
-                     struct buf *out, struct txn_messages *messages);
+/* Executes a queued command about the connection or this node, and appends the part that stands for it. Returns
+ * the number of its arguments. */
+uint32_t txn_answer_here(struct core *core, struct session *session,
+                         const struct txn_queued *queued, struct buf *out,
+                         struct txn_messages *messages);
 /* The name of the internal EXEC. */
 const char *txn_name(const struct txn *txn);
 /* Appends the internal EXEC up to its commands, which take @count arguments. */

@@ -41,6 +41,7 @@ bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round,
     message->is_sharded = reader_u8(&reader) != 0;
     outbox->start = (uint64_t)(reader.at - outbox->bytes.data);
     outbox->taken_count++;
+    if (outbox->held_count > 0) outbox->held_count--;
     return true;
 }
 

@@ -36,7 +36,8 @@ enum bus_type {
     BUS_HISTORY,
     BUS_POISON = 15,
     BUS_HEALTH = 16,
-    BUS_PROBE = 17
+    BUS_PROBE = 17,
+    BUS_NODE_CALL = 18
 };
 
 struct bus_message {

@@ -136,7 +136,7 @@ void cmd_publish(struct eval *eval)
     if (!is_client(eval) || !cmd_publish_parse(eval, &message)) return;
     const bool is_first = wait->number == 0 && !pubsub_must_wait(eval->core, eval->session);
     if (wait->is_delivered ||
-        (is_first && pubsub_publish(eval->core, eval->session, &message, &count))) {
+        (is_first && pubsub_publish_counted(eval->core, eval->session, &message, &count))) {
         resp_put_int(eval->out, (int64_t)count);
     } else {
         eval_defer_local(eval, true, WAIT_PUBSUB);
@@ -165,7 +165,6 @@ static bool may_publish(struct eval *eval, const struct pubsub_message *message)
 void cmd_publish_all(struct eval *eval)
 {
     uint32_t *next = &eval->session->head.publish.next;
-    uint64_t count = 0;
     if (!is_client(eval)) return;
     if (!is_decided(eval)) {
         eval_defer_local(eval, true, WAIT_COMMIT);
@@ -185,8 +184,14 @@ void cmd_publish_all(struct eval *eval)
             return;
         }
         if (!may_publish(eval, &message)) continue;
-        (void)pubsub_publish(eval->core, NULL, &message, &count); /* In its time. */
+        pubsub_publish(eval->core, eval->session, &message);
     }
+}
+
+/* The session argument of the counting functions. */
+static const struct session *counting_for(const struct eval *eval)
+{
+    return eval->is_scripted ? NULL : eval->session;
 }
 
 void cmd_pubsub_channels(struct eval *eval)
@@ -202,7 +207,8 @@ void cmd_pubsub_channels(struct eval *eval)
                     "PUBSUB HELP.",
                     (int)sub.size, (const char *)sub.data);
     } else if (pattern == NULL || eval_pattern_fits(eval, *pattern)) {
-        if (pubsub_list(eval->core, eval->session, kind, pattern, &count, &list)) {
+        if (pubsub_list(eval->core, counting_for(eval), eval->session->user, kind, pattern, &count,
+                        &list)) {
             resp_put_array(eval->out, count);
             buf_append(eval->out, list.data, list.size);
         } else {
@@ -214,7 +220,7 @@ void cmd_pubsub_channels(struct eval *eval)
 
 void cmd_pubsub_numpat(struct eval *eval)
 {
-    resp_put_int(eval->out, (int64_t)pubsub_pattern_count(eval->core, eval->session));
+    resp_put_int(eval->out, (int64_t)pubsub_pattern_count(eval->core, counting_for(eval)));
 }
 
 void cmd_pubsub_numsub(struct eval *eval)
@@ -224,7 +230,7 @@ void cmd_pubsub_numsub(struct eval *eval)
     resp_put_array(eval->out, 2 * (eval->count - 2));
     for (uint32_t i = 2; i < eval->count; i++) {
         const bool is_seen = user_sees_channel(eval->session->user, eval->args[i], false);
-        const uint64_t listeners = is_seen ? pubsub_listeners(eval->core, eval->session,
+        const uint64_t listeners = is_seen ? pubsub_listeners(eval->core, counting_for(eval),
                                                               eval->args[i], kind)
                                            : 0;
         resp_put_bulk(eval->out, eval->args[i]);

@@ -242,10 +242,11 @@ static void note_gathered(struct core *core, struct slice slots)
         core->outcome |= OUTCOME_SECONDARY;
 }
 
-void routed_note_copy(struct core *core, const struct session *session,
-                      const struct command *command)
+void routed_note_copy(struct core *core, const struct session *session, const struct call *call)
 {
-    if (session->client.is_split) core->outcome |= OUTCOME_GATHERED | OUTCOME_SECONDARY;
+    const struct command *command = call->command;
+    if (session->client.is_split || (routed_is_gather(session) && call_has(call, SUBCOMMAND_KILLS)))
+        core->outcome |= OUTCOME_GATHERED | OUTCOME_SECONDARY;
     if (command->merge == MERGE_NONE) return;
     if (merge_is_wait(command->merge) && core->shard->id != 0) core->outcome |= OUTCOME_SECONDARY;
     if (merge_has_coverage(command->merge) && routed_is_gather(session))

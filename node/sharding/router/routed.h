@@ -6,7 +6,8 @@
  *   "\r\nRELAY" order command...     a blocking command that has waited elsewhere (node/replication/forwarding/relay.h)
  *   "\r\nGATHER" slots command...    a command on all keys. Unless it fails, the reply is [owned slots, reply], or
  *                                    an empty array if the shard owns none of `slots` (coverage.h). With empty
- *                                    `slots`, the reply is plain.
+ *                                    `slots`, the reply is plain. SCRIPT KILL has this form, so that only the router
+ *                                    counts it.
  *   "\r\nGATHER" shards script...    a script without keys, whose commands on all keys skip the u64 `shards`, or
  *                                    fail if that argument is empty. The reply is plain.
  *
@@ -68,8 +69,7 @@ const char *routed_refusal(struct core *core, const struct session *session,
 
 /* Call before each attempt to execute a command in an upstream or proxy session. Notes in core.outcome whether it is
  * one of several copies, so that the statistics count it once. */
-void routed_note_copy(struct core *core, const struct session *session,
-                      const struct command *command);
+void routed_note_copy(struct core *core, const struct session *session, const struct call *call);
 
 enum routed_step { ROUTED_RUNS, ROUTED_PROVES, ROUTED_ANSWERED };
 /* Call before each attempt to execute a command on all keys. Sets head.is_wrong_shard if its sender wrongly assumes

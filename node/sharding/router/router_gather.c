@@ -1,5 +1,6 @@
 /* router_gather.c - scatter-gather: sends a command to several shards, in rounds until their replies cover all slots
  * (merge.h). */
+#include "node/commands/command.h"
 #include "node/engine/shard.h"
 #include "node/metrics/commandstats.h"
 #include "node/replication/discovery/slot_share.h"
@@ -142,11 +143,12 @@ static void put_request(const struct router_gather *gather, struct buf *out)
     const struct merge *merge = &gather->merge;
     struct resp_parser parser;
     struct buf slots = {0};
-    if (!merge_has_coverage(merge->kind)) {
+    if (!merge_has_coverage(merge->kind) && merge->kind != MERGE_KILL) {
         buf_append(out, gather->request.data, gather->request.size);
         return;
     }
-    coverage_encode(merge->missing[merge->database], merge->database, &slots);
+    if (merge->kind != MERGE_KILL)
+        coverage_encode(merge->missing[merge->database], merge->database, &slots);
     const struct call call = router_parse(&parser, buf_slice(&gather->request));
     routed_put_gather(buf_slice(&slots), &call, out);
     resp_parser_close(&parser);
@@ -323,8 +325,22 @@ static void count_error(struct router_client *client, struct slice reply)
 {
     if (reply.size == 0 || reply.data[0] != RESP_ERROR) return;
     if (merge_has_coverage(client->gather->merge.kind) ||
+        client->gather->merge.kind == MERGE_KILL ||
         forward_reply_begins(reply, "-" ROUTER_DOWN_TEXT))
         errors_count(client->router->core, slice_of(reply.data + 1, reply.size - 1));
+}
+
+/* A kill has failed only if it has in every shard, so no shard can count it. */
+static void count_kill(struct router_client *client, struct slice reply)
+{
+    struct commandstats *stats = client->router->core->commandstats;
+    struct resp_parser parser;
+    const struct call call = router_parse(&parser, buf_slice(&client->gather->request));
+    struct commandstats_row *row = &stats->rows[commandstats_row_index(
+        stats, command_find(call.args[0]), call.args, call.count)];
+    row->calls++;
+    row->failed += reply.data[0] == RESP_ERROR;
+    resp_parser_close(&parser);
 }
 
 static void finish(struct router_client *client, bool fits)
@@ -337,8 +353,11 @@ static void finish(struct router_client *client, bool fits)
     } else {
         resp_put_error(&session->out, TOO_LONG_TEXT);
     }
-    if (session->out.size > size)
-        count_error(client, slice_of(session->out.data + size, session->out.size - size));
+    if (session->out.size > size) {
+        const struct slice reply = slice_of(session->out.data + size, session->out.size - size);
+        count_error(client, reply);
+        if (client->gather->merge.kind == MERGE_KILL) count_kill(client, reply);
+    }
     if (client->gather->is_mute) session->out.size = size;
     session_add_wait(session, (struct session_wait){0});
     router_gather_end(client);

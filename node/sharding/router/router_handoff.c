@@ -6,6 +6,7 @@
 #include "node/engine/session_head.h"
 #include "node/monitoring/stages.h"
 #include "node/replication/bus/shard_status.h"
+#include "node/pubsub/pubsub_order.h"
 #include "node/runtime/context.h"
 #include "node/runtime/counters.h"
 #include "node/runtime/net.h"
@@ -128,7 +129,9 @@ bool router_handoff_takes(struct router_client *client, const struct call *call,
     if (handoff->run_count <= (handoff->has_paid_off ? 1 : count_min << handoff->backoff))
         return false;
     /* Core 0 needs the reply to an EXEC whose local commands it has executed. */
-    return count_min != 0 && !is_exec && offer(client);
+    if (count_min == 0 || is_exec) return false;
+    /* After the handoff, core 0 could not delay a script. */
+    return !pubsub_order_must_wait(client->router->core, client->session) && offer(client);
 }
 
 /* ---- while the shard has the socket ---------------------------------------------------------- */

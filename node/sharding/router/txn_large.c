@@ -146,8 +146,9 @@ static void stage(struct shard *shard, struct session *session, const struct txn
     struct txn *txn = session->txn;
     if (queued->is_local) {
         struct buf answer = {0};
-        txn_answer_here(shard->core, session, queued, &answer, &txn->messages);
-        resp_put_array(&txn->parts, 2);
+        const uint32_t count = txn_answer_here(shard->core, session, queued, &answer,
+                                               &txn->messages);
+        resp_put_array(&txn->parts, count);
         buf_append(&txn->parts, answer.data, answer.size);
         buf_close(&answer);
         return;

@@ -16,10 +16,12 @@
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
 #include "node/transactions/scripting/eval_script_inner.h"
+#include "node/transactions/scripting/node_call.h"
 
 #define CALL_UNITS 4u
 #define SLOW_CALL_UNITS 256u       /* For a slow local command, such as INFO. */
 #define COUNT_STEPS_MAX (1u * MIB) /* For matching channels against patterns. */
+#define INLINE_NODE_CALLS 4u       /* Each one restarts a script that is not a job. */
 #define TIMED_NS 500000u
 #define UNIT_NS 250u
 #define HEAVY_UNITS 80000 /* About 20 ms. */
@@ -146,6 +148,11 @@ static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *s
 
 /* ---- calls ----------------------------------------------------------------------------------------------- */
 
+static bool counts_subscribers(const struct command *command)
+{
+    return strcmp(command->group, "pubsub") == 0;
+}
+
 static void publish(struct eval_script_run *run, struct eval *part)
 {
     const uint64_t steps = run->steps;
@@ -158,18 +165,43 @@ static void publish(struct eval_script_run *run, struct eval *part)
     const uint64_t earlier_size = run->write_set != NULL ? eval_job_of(part)->messages.size : 0;
     if (earlier_size + run->messages.size > output_limit_max(part->core))
         run->refusal = "TOOBIG the messages of the script exceed max-output: nothing was changed";
-    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->session, &message,
-                                                      COUNT_STEPS_MAX, &run->steps));
+    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, NULL, &message, COUNT_STEPS_MAX,
+                                                      &run->steps));
     /* call() charges more work afterwards and checks the result. */
     (void)work(run, (run->steps - steps) / WORK_STEPS_PER_UNIT);
+}
+
+/* Waits for a message from core 0. Returns false if the script is to be rolled back and restarted for that. */
+static bool await_core_0(struct eval_script_run *run, struct eval *part, enum wait_reason reason)
+{
+    if (run->write_set == NULL) return eval_defer(part, reason);
+    job_pause(run->write_set->job->job, reason);
+    return true;
+}
+
+static void call_node(struct eval_script_run *run, struct eval *part)
+{
+    const bool is_inline = run->write_set == NULL;
+    if (++run->node_call_count > INLINE_NODE_CALLS && is_inline && !run->is_unsliced) {
+        part->overflows = true;
+        return;
+    }
+    while (!node_call_run(part, run->node_call_count, is_inline) &&
+           await_core_0(run, part, WAIT_SHARD))
+        continue;
 }
 
 static void run_local(struct eval_script_run *run, struct eval *part)
 {
     uint8_t name = 0;
     if (traits_has(part->command, TRAIT_RETURNS_TIME)) jobs_note_time(&part->shard->jobs);
+    while (counts_subscribers(part->command) && !pubsub_mirror_await(part->core)) {
+        if (!await_core_0(run, part, WAIT_PUBSUB)) return;
+    }
     if (part->command->kind == COMMAND_PUBLISH) {
         publish(run, part);
+    } else if (node_call_is_needed(part)) {
+        call_node(run, part);
     } else if (part->command->scope != SCOPE_DATABASE) {
         part->command->function(part);
     } else if (databases_read_name(part, 1, "SELECT", &name)) {

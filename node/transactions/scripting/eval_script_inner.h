@@ -24,7 +24,8 @@ struct eval_script_run {
     struct buf messages;
     struct buf lines; /* Log lines: u8 level, sized text. */
     uint32_t line_count;
-    uint32_t call_count; /* Of data commands. */
+    uint32_t call_count;      /* Of data commands. */
+    uint32_t node_call_count; /* See node_call.h. */
     struct monitors_lines calls;
     /* Why the script was stopped, unless by whole.waits or whole.overflows. */
     const char *refusal;

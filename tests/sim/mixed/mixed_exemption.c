@@ -557,14 +557,6 @@ static bool may_earlier_have_failed(const struct mixed_anomaly *anomaly)
                                  anomaly->op->executed_at / SIM_MS - earlier.sent_ms);
 }
 
-/* With shards, a script's reply waits for its messages, so nothing overtakes those. */
-static bool is_one_a_script(const struct mixed_anomaly *anomaly)
-{
-    const bool is_script = anomaly->op->wrapper == MIXED_SCRIPT;
-    if (anomaly->earlier->wrapper != MIXED_SCRIPT) return is_script;
-    return !is_script && !anomaly->mixed->sim->options.shards;
-}
-
 static bool scans_shards(const struct mixed_anomaly *anomaly)
 {
     return anomaly->mixed->sim->options.shards && anomaly->op->wrapper == MIXED_ALONE &&

@@ -26,8 +26,7 @@ enum mixed_anomaly_kind {
     /* The reply to op is cached until end_at, although at ms its node has acknowledged a write, */
     ANOMALY_HIDDEN_WRITE,
     ANOMALY_STALE_CACHE,    /* or any change is a second old. */
-    ANOMALY_MESSAGE_ORDER,  /* A message of op overtakes one of `earlier`, */
-    ANOMALY_EARLY_MESSAGE,  /* or its write. */
+    ANOMALY_EARLY_MESSAGE,  /* A message of op overtakes the write of `earlier`. */
     ANOMALY_NO_SNAPSHOT,    /* A scan combines several states. part. */
     ANOMALY_WRONG_SCAN,     /* A read fits no combination of states. */
     ANOMALY_EARLY_TTL,      /* ms: by how much. set_ms. */

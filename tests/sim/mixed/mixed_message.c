@@ -28,9 +28,7 @@ static void deliver(struct mixed *mixed, struct mixed_delivery next)
     const struct mixed_delivery *deliveries = (const struct mixed_delivery *)mixed->deliveries.data;
     for (uint64_t i = mixed->deliveries.size / sizeof next; i-- > 0;) {
         const struct mixed_delivery *last = &deliveries[i];
-        if (last->op->connection != next.op->connection ||
-            MIXED_IS_EXEMPT(mixed, ANOMALY_MESSAGE_ORDER, .op = last->op, .earlier = next.op))
-            continue;
+        if (last->op->connection != next.op->connection) continue;
         if (last->op == next.op ? last->part >= next.part : last->op->id > next.op->id)
             sim_fail(mixed->sim,
                      "message %u of operation %u arrives after message %u of operation %u",
