@@ -30,7 +30,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from layout import IS_SPLIT, SHARDS, new_cluster  # noqa: E402
 
 PYTHON = "environment/bin/python"
 MOVE_PAUSE_SECONDS = 0.3
@@ -77,6 +78,9 @@ def working(command, folder, variables, log, stop=None):
 
 
 def lead(cluster, node):
+    if IS_SPLIT:
+        cluster.lead(*[node] * SHARDS)
+        return
     done = cluster.kvctl("leader", "transfer", node.name)
     assert done.returncode == 0, done.stderr
     wait_until("it leads", lambda: node.status()["role"] == "leader")
@@ -114,7 +118,7 @@ class Application(unittest.TestCase):
 
     def cluster(self, databases):
         """The cluster for a program that uses these databases."""
-        return Cluster()
+        return new_cluster(databases)
 
     def rounds(self, cluster, followers, databases, play, timed_scripts=False):
         """Calls play(number) for each round. Afterwards exactly these databases have keys."""
@@ -131,8 +135,13 @@ class Application(unittest.TestCase):
             cluster.leader()
             play(3)
             self.assertEqual(missed[:2], scripts_missed(watched[:2]), "a script was lost with the leader")
-        keyspace = followers[0].call("INFO", "keyspace")
-        self.assertEqual(databases, [int(number) for number in re.findall(rb"db(\d+):keys=[1-9]", keyspace)])
+
+        def used():
+            return [int(number) for number in re.findall(rb"db(\d+):keys=[1-9]", followers[0].call("INFO", "keyspace"))]
+        if IS_SPLIT:  # The counts of other shards lag.
+            wait_until(f"the databases {databases} have keys", lambda: used() == databases)
+        else:
+            self.assertEqual(databases, used())
 
     def check(self, name, databases, program, worker=None, timed_scripts=False):
         """Runs a program, and its worker, in the folder that clients.py makes for that name."""

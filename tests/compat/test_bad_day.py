@@ -32,7 +32,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import clients  # noqa: E402
 import harness  # noqa: E402
 import rounds  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from layout import new_cluster  # noqa: E402
 from rounds import PYTHON  # noqa: E402
 
 BACKLOG = 100_000
@@ -149,7 +150,7 @@ class Scenarios:
     @contextlib.contextmanager
     def deployed(self):
         rounds.prepared(self.library.folder)
-        with Cluster() as cluster:
+        with new_cluster([self.library.database]) as cluster:
             yield Deployment(self.library, cluster, *cluster.followers())
 
     def test_backlog(self):
@@ -235,7 +236,7 @@ class Outage(unittest.TestCase):
         libraries = self.available()
         if not libraries:
             self.skipTest("no library is installed")
-        with Cluster(5) as cluster, contextlib.ExitStack() as stack:
+        with new_cluster([library.database for library in libraries], 5) as cluster, contextlib.ExitStack() as stack:
             leader, (follower, also_paused, *survivors) = cluster.leader(), cluster.followers()
             killed, paused = (leader, follower) if is_leader_killed else (follower, leader)
             deployments = [Deployment(library, cluster, *survivors) for library in libraries]

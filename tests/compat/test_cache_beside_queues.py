@@ -15,7 +15,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import harness  # noqa: E402
 import rounds  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from layout import new_cluster  # noqa: E402
 from test_bad_day import BULLMQ, SIDEKIQ, Deployment, for_each  # noqa: E402
 
 BUDGET = 512 * 1024
@@ -54,7 +55,7 @@ class CacheBesideQueues(unittest.TestCase):
 
     def test_leaders_are_killed(self):
         web, *_ = [rounds.prepared(name) for name in ("web", BULLMQ.folder, SIDEKIQ.folder)]
-        with Cluster(park="60s") as cluster, contextlib.ExitStack() as stack:
+        with new_cluster([0, 1], park="60s") as cluster, contextlib.ExitStack() as stack:
             node, other, leader = cluster.nodes  # Clients use the two nodes that are never killed.
             wait_until("the budget is set", lambda: node.call("KV.BUDGET", 1, "MAXBYTES", BUDGET, "POLICY", "allkeys-lru"), 60)
             node.call("CONFIG", "SET", "notify-keyspace-events", "Ee", timeout=60)

@@ -15,7 +15,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import harness  # noqa: E402
 from clients import Driver, Load, Missing  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 ELECTION_MS = 1000
 # Raft waits between one and two election timeouts before it elects, so that two nodes rarely try at once.
@@ -41,7 +42,7 @@ class Client:
             raise unittest.SkipTest(f"{cls.library}: {missing}") from None
 
     def test_everything_that_is_promised_works(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             leader, followers = cluster.leader(), cluster.followers()
             for face in self.faces:
                 for first in (leader, followers[0]):
@@ -51,7 +52,7 @@ class Client:
                         self.assertEqual("", self.driver.check(face, nodes))
 
     def test_changes_of_leader(self):
-        with Cluster(election_timeout=ELECTION_MS) as cluster:
+        with new_cluster(election_timeout=ELECTION_MS) as cluster:
             first = cluster.leader()
             second, last = cluster.followers()
             # Who has one address keeps it: a node that stays. The others begin at the one that will be killed.
@@ -86,7 +87,7 @@ class Client:
                         self.assertLessEqual(count["longest_ms"], longest * harness.SLOW, count)
 
     def test_a_stop_of_the_leader(self):
-        with Cluster(election_timeout=ELECTION_MS) as cluster:
+        with new_cluster(election_timeout=ELECTION_MS) as cluster:
             first = cluster.leader()
             others = cluster.followers()
             loads = [Load(self.driver, face, others[:1] if face == "standalone" else [first, *others], 5)
@@ -112,7 +113,7 @@ class RedisPy(Client, unittest.TestCase):
     def test_a_stop_of_the_leader_while_a_request_is_on_its_way(self):
         """Through Sentinel it stays with the stopping node and does not retry. With 100 ms between its check of the
         connection and its request, that request would cross nearly any close that does not come with a reply."""
-        with Cluster(election_timeout=ELECTION_MS, drain=500) as cluster:
+        with new_cluster(election_timeout=ELECTION_MS, drain=500) as cluster:
             first = cluster.leader()
             load = Load(self.driver, "sentinel", [first, *cluster.followers()], 2, {"DRIVER_STALL": "0.1"})
             self.assertTrue(load.running.wait(30 * harness.SLOW))

@@ -11,13 +11,13 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import harness  # noqa: E402
 import rounds  # noqa: E402
-from harness import Cluster  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 
 class Glide(unittest.TestCase):
     def test_it_connects_to_any_one_address_and_to_all_in_any_order(self):
         folder = rounds.prepared("glide")
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             ports = [node.client_port for node in cluster.nodes]
             cases = [("standalone", port) for port in ports]
             cases += [("standalone", *order) for order in itertools.permutations(ports)]

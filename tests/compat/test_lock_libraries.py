@@ -15,7 +15,7 @@ import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 import rounds  # noqa: E402
-from harness import Cluster  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 LIBRARIES = {
     "locks-python": (["environment/bin/python", "driver.py"], ("redlock-py", "pottery")),
@@ -31,7 +31,7 @@ class LockLibraries(unittest.TestCase):
         except clients.Missing as missing:
             raise unittest.SkipTest(f"{language}: {missing}") from None
         command, libraries = LIBRARIES[language]
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             leader, follower = cluster.leader(), cluster.followers()[0]
             for library in libraries:
                 for one, other in ((leader, follower), (follower, leader)):
@@ -53,7 +53,7 @@ class LockLibraries(unittest.TestCase):
 
     def redisson(self, parts, is_cluster):
         folder = rounds.prepared("redisson")
-        with Cluster() as cluster:
+        with new_cluster([0 if is_cluster else 12]) as cluster:
             cluster.wait_connected()
             variables = {**rounds.environment(*cluster.followers(), 1), **(rounds.cluster_mode(cluster) if is_cluster else {})}
             for part in parts:

@@ -18,7 +18,8 @@ import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 import tools  # noqa: E402
-from harness import Cluster, free_port, wait_until  # noqa: E402
+from harness import free_port, wait_until  # noqa: E402
+from layout import new_cluster  # noqa: E402
 from rounds import PYTHON, Application, working  # noqa: E402
 
 TRAEFIK = "traefik=3.7.1"
@@ -67,7 +68,7 @@ class RateLimiters(Application):
         self.only_long()
         tools.fetch("traefik", TRAEFIK, exact=True)
         program = tools.program("traefik", TRAEFIK, exact=True)
-        with Cluster() as cluster, contextlib.ExitStack() as stack:
+        with new_cluster([14]) as cluster, contextlib.ExitStack() as stack:
             followers, ports = cluster.followers(), [free_port(), free_port()]
             for node, port in zip(followers, ports):
                 stack.enter_context(traefik(program, node, port, balancer.port(*followers)))

@@ -15,7 +15,8 @@ sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 
 import clients  # noqa: E402
 import harness  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 
 class RedisPy(unittest.TestCase):
@@ -36,7 +37,7 @@ class RedisPy(unittest.TestCase):
                     client.close()
 
     def test_strings_numbers_and_expiry(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 self.assertTrue(client.ping())
                 self.assertTrue(client.set("k", "v"))
@@ -66,7 +67,7 @@ class RedisPy(unittest.TestCase):
                 self.assertTrue(client.ping())
 
     def test_pipeline_without_transaction(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 with client.pipeline(transaction=False) as pipeline:
                     for number in range(500):
@@ -75,7 +76,7 @@ class RedisPy(unittest.TestCase):
                 self.assertEqual([part for number in range(500) for part in (True, str(number))], replies)
 
     def test_transactions(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 with client.pipeline(transaction=True) as pipeline:
                     pipeline.set("a", 1).incr("a").get("a").mget("a", "none").delete("a").exists("a")
@@ -92,7 +93,7 @@ class RedisPy(unittest.TestCase):
                 self.assertEqual("word", client.get("a"))
 
     def test_watch(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 other = self.connect(cluster.nodes[0])
                 with client.pipeline() as pipeline:
@@ -130,7 +131,7 @@ class RedisPy(unittest.TestCase):
 
     def test_counters_with_watch_lose_nothing(self):
         """Clients of all nodes count together with WATCH, GET, SET."""
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             def increment(pipeline):
                 value = int(pipeline.get("n") or 0)
                 pipeline.multi()
@@ -149,7 +150,7 @@ class RedisPy(unittest.TestCase):
             self.assertEqual(b"150", cluster.nodes[0].call("GET", "n"))
 
     def test_transactions_of_the_cluster_client(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             client = self.redis.RedisCluster(host="127.0.0.1", port=cluster.followers()[0].cluster_client_port,
                                              decode_responses=True, socket_timeout=10)
             with client.pipeline(transaction=True) as pipeline:
@@ -160,7 +161,7 @@ class RedisPy(unittest.TestCase):
 
     def test_cluster_mode_asks_where_keys_are(self):
         """Of a command whose keys are not at fixed places: COMMAND GETKEYS answers."""
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             client = self.redis.RedisCluster(host="127.0.0.1", port=cluster.followers()[0].cluster_client_port,
                                              decode_responses=True, socket_timeout=10)
             transaction = ["KV.TXN", "IF", 1, "ABSENT", "{a}1", "THEN", 1, 3, "SET", "{a}2", "x"]
@@ -181,7 +182,7 @@ class RedisPy(unittest.TestCase):
 
     def test_locks(self):
         """Lock with its three scripts, on each node, while somebody else wants the lock too."""
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 self.check_lock(client)
 
@@ -204,7 +205,7 @@ class RedisPy(unittest.TestCase):
 
     def test_scripts_and_functions(self):
         """What is loaded through one node is called through each."""
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             loader = self.connect(cluster.followers()[0])
             sha = loader.script_load("return redis.call('INCRBY', KEYS[1], ARGV[1])")
             loader.function_load("#!lua name=words\n"
@@ -220,7 +221,7 @@ class RedisPy(unittest.TestCase):
                 self.assertRaises(self.redis.exceptions.NoScriptError, client.evalsha, "0" * 40, 0)
 
     def test_publish_and_subscribe(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             cluster.wait_connected()
             for number, client in enumerate(self.each_node_and_protocol(cluster)):
                 # The message and the unsubscriptions of the previous round may still be on their way to this node.
@@ -243,7 +244,7 @@ class RedisPy(unittest.TestCase):
                 publisher.close()
 
     def test_keyspace_notifications(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 writer = self.connect(cluster.nodes[0])
                 cluster.wait_converged()  # A lagging node would send the events of the previous round.
@@ -259,7 +260,7 @@ class RedisPy(unittest.TestCase):
                 writer.close()
 
     def test_binary_values_survive(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             client = self.redis.Redis(port=cluster.nodes[2].client_port, socket_timeout=10)
             value = bytes(range(256)) * 400
             self.assertTrue(client.set(b"\x00bin\xff", value))
@@ -267,7 +268,7 @@ class RedisPy(unittest.TestCase):
             client.close()
 
     def test_cluster_client_follows_the_leader(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             client = self.redis.RedisCluster(host="127.0.0.1", port=cluster.followers()[0].cluster_client_port,
                                              decode_responses=True, socket_timeout=10)
             for number in range(50):
@@ -283,7 +284,7 @@ class RedisPy(unittest.TestCase):
             client.close()
 
     def test_client_of_a_follower_sees_a_pause_and_no_error_when_the_leader_dies(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             client = self.connect(cluster.followers()[0])
             for number in range(20):
                 client.set("k", number)
@@ -304,7 +305,7 @@ class RedisPy(unittest.TestCase):
         def hears_of(value):
             harness.wait_until(f"the cache gives {value}", lambda: cached.get("k") == value)
 
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             first, second = cluster.followers()
             writer = self.connect(second)
             cached = self.connect(first, protocol=3, cache_config=CacheConfig())

@@ -11,7 +11,7 @@ import unittest
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
 import harness  # noqa: E402
-from harness import Cluster  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 
 def run(*arguments, stdin=None):
@@ -26,7 +26,7 @@ class RedisCli(unittest.TestCase):
         return done.stdout.strip()
 
     def test_first_session(self):
-        with Cluster() as cluster:
+        with new_cluster([0, 3]) as cluster:
             one, two, three = cluster.nodes
             self.assertEqual("OK", self.cli(one, "set", "k", "v"))
             self.assertEqual("v", self.cli(two, "get", "k"))
@@ -42,7 +42,7 @@ class RedisCli(unittest.TestCase):
             self.assertIn("ERR unknown command", self.cli(one, "pfselftest"))
 
     def test_memkeys_finds_the_largest_key_of_each_type(self):
-        with Cluster() as cluster, cluster.followers()[0].client() as client:
+        with new_cluster() as cluster, cluster.followers()[0].client() as client:
             client.pipeline([("SET", "byte", "x"), ("SET", "page", os.urandom(5000)), ("SET", "blank", " " * 1_000_000),
                              ("RPUSH", "many", *range(2000)), ("RPUSH", "long", *(os.urandom(90_000) for _ in range(5))),
                              ("HSET", "wide", *range(2000)), ("HSET", "deep", "f", " " * 900_000)])
@@ -51,7 +51,7 @@ class RedisCli(unittest.TestCase):
                 self.assertRegex(report, rf"Biggest +{kind} found .*{key}")
 
     def test_cluster_mode_follows_moved(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for node in cluster.nodes:
                 done = run("redis-cli", "-c", "-p", str(node.cluster_client_port), "set", node.name, "here")
                 self.assertEqual("OK", done.stdout.strip(), done.stderr)
@@ -60,30 +60,30 @@ class RedisCli(unittest.TestCase):
                 self.assertEqual("here", done.stdout.strip())
 
     def test_resp3(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             self.assertEqual("OK", self.cli(cluster.nodes[1], "-3", "set", "k", "v"))
             self.assertEqual("v", self.cli(cluster.nodes[2], "-3", "get", "k"))
             self.assertIn("proto", self.cli(cluster.nodes[0], "-3", "hello", "3"))
 
     def test_script_on_standard_input(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             script = "".join(f"set key:{n} {n}\n" for n in range(200)) + "dbsize\n"
             self.assertEqual("200", self.cli(cluster.nodes[2], stdin=script).splitlines()[-1])
 
     def test_pipe_mode(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             payload = "".join(f"*3\r\n$3\r\nSET\r\n$6\r\np{n:05d}\r\n$1\r\nx\r\n" for n in range(3000))
             self.assertIn("errors: 0, replies: 3000", self.cli(cluster.nodes[1], "--pipe", stdin=payload))
             self.assertEqual("3000", self.cli(cluster.nodes[0], "dbsize"))
 
     def test_scan_option_lists_every_key_once(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             self.cli(cluster.nodes[0], stdin="".join(f"set scan:{n} {n}\n" for n in range(500)))
             seen = self.cli(cluster.nodes[1], "--scan", "--pattern", "scan:*").splitlines()
             self.assertEqual(sorted(f"scan:{n}" for n in range(500)), sorted(seen))
 
     def test_info_has_what_tools_look_for(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             leader = cluster.leader()
             for node in cluster.nodes:
                 info = dict(line.split(":", 1) for line in self.cli(node, "info").splitlines() if ":" in line)
@@ -108,7 +108,7 @@ class RedisCli(unittest.TestCase):
 @unittest.skipUnless(shutil.which("redis-benchmark"), "redis-benchmark is not installed")
 class RedisBenchmark(unittest.TestCase):
     def test_it_runs_against_leader_and_follower(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             for node in (cluster.leader(), cluster.followers()[0]):
                 for pipeline in ("1", "16"):
                     done = run("redis-benchmark", "-p", str(node.client_port), "-t", "ping,set,get,incr,mset", "-n", "5000",
@@ -120,7 +120,7 @@ class RedisBenchmark(unittest.TestCase):
                     self.assertGreater(min(float(rate) for _, rate in rates), 100 / harness.SLOW)
 
     def test_pushes_and_pops_of_many_clients_all_count(self):
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             node = cluster.followers()[0]
             done = run("redis-benchmark", "-p", str(node.client_port), "-t", "lpush,rpush,lpop,sadd,hset,spop,zadd,zpopmin",
                        "-n", "1000", "-c", "50", "-r", "1000", "-q")

@@ -14,6 +14,7 @@ import harness  # noqa: E402
 from certs import NODES, Certs  # noqa: E402
 from clients import Driver, Load, Missing, import_redis_py  # noqa: E402
 from harness import ReplyError, wait_until  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 ADMIN = ("admin", "password of the admin")
 APP = ("app", "password of the application")
@@ -39,7 +40,10 @@ class Secured(unittest.TestCase):
     def setUpClass(cls):
         certs = Certs(*NODES)
         cls.authority = str(certs / "ca.crt")
-        cls.cluster = cls.enterClassContext(certs.cluster())
+        cls.cluster = new_cluster()
+        for node in cls.cluster.nodes:
+            certs.secure(node)
+        cls.enterClassContext(cls.cluster)
         leader = cls.cluster.leader()
         leader.call("ACL", "SETUSER", ADMIN[0], "on", ">" + ADMIN[1], "~*", "&*", "+@all")
         leader.call("ACL", "SETUSER", APP[0], "on", ">" + APP[1], "~{*", "~load:*", "&news", "+@all", "-@dangerous")

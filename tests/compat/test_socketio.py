@@ -12,7 +12,7 @@ import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 import rounds  # noqa: E402
-from harness import Cluster  # noqa: E402
+from layout import new_cluster  # noqa: E402
 
 
 class SocketIo(unittest.TestCase):
@@ -20,7 +20,7 @@ class SocketIo(unittest.TestCase):
         folder = rounds.prepared("socketio")
         if clients.node_major() < 20:
             self.skipTest("Node.js 20 is needed")
-        with Cluster() as cluster:
+        with new_cluster() as cluster:
             cluster.wait_connected()
             ports = ",".join([str(balancer.port(*cluster.nodes))] * 3)
             variables = {**os.environ, "PORTS": ports, **(rounds.cluster_mode(cluster) if is_cluster else {})}
