@@ -324,6 +324,14 @@ JSON = Dataset("json", 20, lambda n: [["JSON.SET", "k", "$", document(n)]], [
     write_all("JSON.CLEAR k $.owner.n$i", before="JSON.SET k $.owner.n$i 1"),
 ])
 
+BLOOM = Dataset("bloom", 10_000, lambda n: [
+    ["BF.RESERVE", "k", "0.0001", 100_000 + 4 * n], *fill("BF.MADD k", n, lambda at: [member(at)]),
+], [
+    *each(read, "BF.EXISTS k $m | BF.MEXISTS k $m $u | BF.CARD k | BF.INFO k | BF.SCANDUMP k 0"),
+    *each(write, "BF.ADD k new$u | BF.MADD k a$u b$u | BF.INSERT k ITEMS c$u | BF.LOADCHUNK k 200 $v"),
+    write("BF.RESERVE new$i 0.01 $n", after="DEL new$i"),
+])
+
 CREATE_INDEX = "FT.CREATE new PREFIX 1 none: SCHEMA tag TAG"
 SEARCH = Dataset("search", 100, lambda n: [
     ["FT.CREATE", "index", "SCHEMA", "tag", "TAG", "price", "NUMERIC", "body", "TEXT",
@@ -346,4 +354,4 @@ SEARCH = Dataset("search", 100, lambda n: [
 
 DATASETS = [KEYS, STRING, TEXTS, BITMAP, HYPERLOGLOG, HASH, EXPIRING_HASH, LARGE_FIELD, LIST, OLD_LIST, OLD_LIST_WITH_GAP, SET,
             WEIGHTS, SORTED_SET, EQUAL_SCORES, LONG_MEMBERS, GEO, SET_RESULTS, SORTED_RESULTS, STREAM, OLD_STREAM,
-            CONSUMER_GROUP, CLAIMS, PRODUCERS, JSON, SEARCH]
+            CONSUMER_GROUP, CLAIMS, PRODUCERS, JSON, BLOOM, SEARCH]

@@ -1,5 +1,6 @@
 """What the tests of kvctl import share: data in every encoding, its comparison, and a Redis beside a cluster."""
 
+import hashlib
 import os
 import pathlib
 import random
@@ -21,7 +22,8 @@ NUMBERS = [sign * 2 ** bits + step for bits in (0, 7, 12, 15, 23, 31, 62) for si
 TEXTS = [random.Random(size).randbytes(size) for size in (0, 63, 64, 4095, 4096, 16378, 16384)] + [b"abc" * 9000, b"007"]
 SCORES = ["inf", "-inf", "0.1", "-3", "1e300", "5e-324", "9007199254740992"]
 READS = {"string": ["GET"], "list": ["LRANGE", 0, -1], "set": ["SMEMBERS"], "hash": ["HGETALL"],
-         "zset": ["ZRANGE", 0, -1, "WITHSCORES"], "stream": ["XRANGE", "-", "+"], "ReJSON-RL": ["JSON.GET"]}
+         "zset": ["ZRANGE", 0, -1, "WITHSCORES"], "stream": ["XRANGE", "-", "+"], "ReJSON-RL": ["JSON.GET"],
+         "MBbloom--": ["BF.CARD"]}
 
 
 def woven(first, second):
@@ -71,7 +73,19 @@ def timeless(full):
     return head
 
 
+def filter_of(client, key):
+    """The header of a Bloom filter, and a digest of its bits. Servers cut those into different pieces."""
+    cursor, header = client.call("BF.SCANDUMP", key, 0)
+    bits = hashlib.sha256()
+    while cursor != 0:
+        cursor, data = client.call("BF.SCANDUMP", key, cursor)
+        bits.update(data)
+    return header, bits.digest()
+
+
 def value_of(client, key, kind, reply):
+    if kind == "MBbloom--":
+        return reply, filter_of(client, key)
     if kind == "zset":
         return reply[::2], [float(score) for score in reply[1::2]]
     if kind == "stream":

@@ -63,6 +63,9 @@ CALLS = [call.split() for call in f"""
     GEORADIUS_RO <r> 0 0 1 m, GEOSEARCH <r> FROMMEMBER x BYRADIUS 1 m,
     GEOSEARCHSTORE <w> <r> FROMMEMBER x BYRADIUS 1 m STOREDIST,
 
+    BF.ADD <rw> x, BF.CARD <r>, BF.EXISTS <r> x, BF.INFO <r>, BF.INSERT <rw> ITEMS x, BF.LOADCHUNK <rw> 2 x, BF.MADD <rw> x,
+    BF.MEXISTS <r> x, BF.RESERVE <rw> 0.1 1, BF.SCANDUMP <r> 0,
+
     JSON.ARRAPPEND <rw> $ 1, JSON.ARRINDEX <r> $ 1, JSON.ARRINSERT <rw> $ 0 1, JSON.ARRLEN <r>, JSON.ARRPOP <rw>,
     JSON.ARRTRIM <rw> $ 0 1, JSON.CLEAR <rw>, JSON.DEBUG MEMORY <r>, JSON.DEL <rw>, JSON.FORGET <rw>, JSON.GET <r>,
     JSON.MERGE <rw> $ 1, JSON.MGET <r> <r> $, JSON.MSET <rw> $ 1 <rw> $ 1, JSON.NUMINCRBY <rw> $ 1,
@@ -79,7 +82,7 @@ ALLOWED = {"r": ("r", "rw"), "w": ("w", "rw"), "rw": ("rw",), "e": ("r", "w", "r
 
 def is_of_redis_7(call):
     """Redis 7 has the command, and asks as much for it as is asked here (docs/operating/acl.md)."""
-    others = ("KV.", "JSON.", "DELEX", "DELIFEQ", "DIGEST", "EVAL", "FCALL", "IFEQ", *OF_REDIS_8)
+    others = ("KV.", "BF.", "JSON.", "DELEX", "DELIFEQ", "DIGEST", "EVAL", "FCALL", "IFEQ", *OF_REDIS_8)
     return not any(word.startswith(others) for word in call)
 
 

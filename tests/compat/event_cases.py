@@ -114,6 +114,7 @@ FORMS = {"7.4": OF_7_4, "8.8": OF_8_8, "valkey": OF_VALKEY}
 # Commands that no Redis at hand has. Each line has a setup, a command and its events. Those of JSON.* are what the
 # source of RedisJSON sends.
 DOCUMENT = 'JSON.SET a $ {"n":1,"s":"x","b":true,"l":[1,2]}'
+FILTER = "BF.ADD a x"
 WITHOUT_REFERENCE = [
     ("", DOCUMENT, "a:new a:json.set"),
     (DOCUMENT, "JSON.SET a $.n 2", "a:json.set"),
@@ -137,6 +138,16 @@ WITHOUT_REFERENCE = [
     (DOCUMENT, "RENAME a b", "b:new a:rename_from b:rename_to"),
     (DOCUMENT, "COPY a b", "b:new b:copy_to"),
     (DOCUMENT, "DEL a", "a:del"),
+    ("", FILTER, "a:new"),
+    ("", "BF.RESERVE a 0.1 1", "a:new"),
+    (FILTER, "BF.ADD a y", ""),
+    (FILTER, "BF.MADD a y z", ""),
+    (FILTER, "BF.INSERT a ITEMS y", ""),
+    (FILTER, "BF.LOADCHUNK a 2 y", ""),
+    (FILTER, "BF.EXISTS b x", "b:keymiss"),
+    (FILTER, "BF.CARD b", "b:keymiss"),
+    (FILTER, "RENAME a b", "b:new a:rename_from b:rename_to"),
+    (FILTER, "DEL a", "a:del"),
 ]
 
 

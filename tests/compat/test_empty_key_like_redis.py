@@ -21,7 +21,7 @@ CALL = b"return redis.pcall(unpack(ARGV))"
 # What the other keys of a command hold, by the start of its name.
 FILLS = (("B?[LR](PO|M)|SORT|COPY|RENAME$", "RPUSH 1"), ("S[DIMU]", "SADD x"), ("B?Z|GEO", "ZADD 1 x"), ("PF", "PFADD x"),
          ("X", "XADD 1 f v"), ("", "SET 1"))
-OWN = ("KV.", "JSON.", "DELIFEQ")
+OWN = ("KV.", "BF.", "JSON.", "DELIFEQ")
 
 
 def commands(key, calls):

@@ -148,6 +148,7 @@ static const struct {
     {"sorted-set geo", {"ZADD k% 1 f 2 ~\n", "ZADD k% 1 f 0 ~~~~ 2 ~~~~ 3 ~~~~\n"}},
     {"stream", {NULL, "XADD k% 1 f ~\nXADD k% 2 f ~\nXGROUP CREATE k% f 0\n"}},
     {"json", {"JSON.SET k% $ '[\"~\"]'\n", NULL}},
+    {"bloom", {NULL, "BF.INSERT k% CAPACITY 30 ITEMS 0 1 2 3 4 5 6 7 8 9\n"}},
     {"hyperloglog", {"PFADD k% ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~ ~\n", NULL}},
     {NULL, {"SET k% ~\n", "SETRANGE k% 40000 ~\nSETRANGE k% 0 ~\n"}},
 };
@@ -165,6 +166,8 @@ static const struct {
     {"geohash geopos", "k% f"},
     {"geosearch", "k% FROMMEMBER f BYRADIUS 1 M"},
     {"geosearchstore", "k% k1% FROMMEMBER f BYRADIUS 1 M"},
+    {"bf.reserve", "new% 0.1 1"},
+    {"bf.loadchunk", "k% 2 x"},
     {"json.mset", "k% $[0] 1 k1% $ 1"},
     {"json.strappend", "k% $[0] '\"x\"'"},
     {"delifeq kv.unlock", "k% ~"},
