@@ -64,7 +64,7 @@ CALLS = [call.split() for call in f"""
     GEOSEARCHSTORE <w> <r> FROMMEMBER x BYRADIUS 1 m STOREDIST,
 
     BF.ADD <rw> x, BF.CARD <r>, BF.EXISTS <r> x, BF.INFO <r>, BF.INSERT <rw> ITEMS x, BF.LOADCHUNK <rw> 2 x, BF.MADD <rw> x,
-    BF.MEXISTS <r> x, BF.RESERVE <rw> 0.1 1, BF.SCANDUMP <r> 0,
+    BF.DEBUG <r>, BF.MEXISTS <r> x, BF.RESERVE <rw> 0.1 1, BF.SCANDUMP <r> 0,
 
     JSON.ARRAPPEND <rw> $ 1, JSON.ARRINDEX <r> $ 1, JSON.ARRINSERT <rw> $ 0 1, JSON.ARRLEN <r>, JSON.ARRPOP <rw>,
     JSON.ARRTRIM <rw> $ 0 1, JSON.CLEAR <rw>, JSON.DEBUG MEMORY <r>, JSON.DEL <rw>, JSON.FORGET <rw>, JSON.GET <r>,

@@ -9,6 +9,7 @@ from archiving import Archive, kvctl
 from harness import Cluster, ReplyError, wait_until
 from importing import LATER, REFUSED, content, filter_of, run
 from mirroring import MARKER, Background
+from packed import wait_packed
 from sharding import PATIENT, ShardedCluster
 from test_import_verify import Proxy
 from test_json_tools import module_id, rdb_string
@@ -211,6 +212,23 @@ class Whole(Scenarios, BloomTest):
         kept = self.ours.call("KEYS", "[0-9]*")
         self.assertLess(len(kept), 15)
         self.assertTrue(all(all(self.ours.call("BF.MEXISTS", key, *range(300))) for key in kept[-1:]))
+
+
+class Packed(BloomTest):
+    def make_source(self):
+        return Cluster(1, block_entries=16, block_after=0)
+
+    def test_a_packed_filter_is_read_changed_and_exported(self):
+        run(self.ours, [("CONFIG", "SET", "data-layout", "compact"), ("BF.INSERT", "k", "CAPACITY", 50_000, "ITEMS", *range(3000))])
+        wait_packed(self.source.nodes[0], 1500)
+        self.assertEqual([1] * 20, self.ours.call("BF.MADD", "k", *range(3000, 3020)))
+        self.report(self.source, "export", self.file)
+        run(self.ours, [("COPY", "k", "copy", "DB", 1), ("DEL", "k")])
+        self.report(self.source, "import", self.file)
+        for database, key in (0, "k"), (1, "copy"):
+            self.ours.call("SELECT", database)
+            self.assertEqual([1] * 3020 + [0] * 80, self.ours.call("BF.MEXISTS", key, *range(3100)))
+        self.kvctl(self.source, "check")
 
 
 class Replicated(BloomTest):

@@ -39,7 +39,7 @@ SYNTAX = """
     BF.RESERVE k 0.1 1 NONSCALING EXPANSION | BF.RESERVE k 0.1 1 unknown | BF.RESERVE k 0.1 1 nonscaling
     BF.RESERVE k 1e-300 1 | BF.RESERVE k 0.999 1 NONSCALING | BF.RESERVE k 0x1p-4 7 expansion 40000
     BF.ADD k | BF.ADD k a | BF.ADD k a b | BF.MADD k | BF.MADD k a a b | BF.EXISTS k | BF.EXISTS k a | BF.EXISTS k a b
-    BF.MEXISTS k | BF.MEXISTS k a b | BF.CARD | BF.CARD k | BF.CARD k a
+    BF.MEXISTS k | BF.MEXISTS k a b | BF.CARD | BF.CARD k | BF.CARD k a | BF.DEBUG k | BF.DEBUG k a
     BF.INSERT k ITEMS | BF.INSERT k a b | BF.INSERT k ITEMS a | BF.INSERT k NOCREATE ITEMS a | BF.INSERT k NOCREATE ITEMS
     BF.INSERT k NOCREATE NONSCALING | BF.INSERT k NOCREATE ERROR | BF.INSERT k NOCREATE CAPACITY
     BF.INSERT k ERROR x ITEMS a | BF.INSERT k ERROR 0 ITEMS a | BF.INSERT k ERROR 1 ITEMS a | BF.INSERT k CAPACITY x ITEMS a
@@ -106,6 +106,7 @@ def converse(connection):
         ask(("BF.MADD", "k", *items[::2]))
         ask(("BF.MEXISTS", "k", *items))
         ask(("BF.INFO", "k"))
+        ask(("BF.DEBUG", "k"))
         for cursor, data in pieces(ask, "k"):
             ask(("BF.LOADCHUNK", "loaded", cursor, data))
         connection.ask(("RESTORE", "restored", 0, connection.ask(("DUMP", "loaded")).value))

@@ -1,4 +1,6 @@
 /* cmd_bloom.c - the commands on Bloom filters and their items, with the replies of RedisBloom 2.8. */
+#include <inttypes.h>
+
 #include "node/types/bloom_key.h"
 #include "node/types/score.h"
 
@@ -216,6 +218,27 @@ void cmd_bf_mexists(struct eval *eval)
 void cmd_bf_card(struct eval *eval)
 {
     resp_put_int(eval->out, (int64_t)bloom_key_count(eval, eval->args[1]));
+}
+
+void cmd_bf_debug(struct eval *eval)
+{
+    const struct bloom_key *filter = bloom_key_open(eval, eval->args[1]);
+    if (filter == NULL) task_fail(eval, "ERR not found");
+    const struct bloom *bloom = &filter->bloom;
+    struct buf *line = task_buf(eval);
+    resp_put_array(eval->out, 1 + bloom_layer_count(bloom));
+    buf_printf(line, "size:%" PRIu64, bloom->item_count);
+    resp_put_bulk(eval->out, buf_slice(line));
+    for (uint32_t at = 0; at < bloom_layer_count(bloom); at++) {
+        const struct bloom_layer *layer = bloom_layer(bloom, at);
+        line->size = 0;
+        buf_printf(line,
+                   "bytes:%" PRIu64 " bits:%" PRIu64 " hashes:%" PRIu64
+                   " hashwidth:64 capacity:%" PRIu64 " size:%" PRIu64 " ratio:%g",
+                   layer->size, 8 * layer->size, layer->probe_count, layer->capacity,
+                   layer->item_count, layer->error_rate);
+        resp_put_bulk(eval->out, buf_slice(line));
+    }
 }
 
 struct info_field {

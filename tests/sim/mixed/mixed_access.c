@@ -110,7 +110,7 @@ static const struct {
     {"e", "exists hexists hlen hstrlen kv.newer llen memory object scard sismember strlen touch "
           "type watch "
           "xlen zcard"},
-    {"r", "bf.card bf.exists bf.info bf.mexists bf.scandump "
+    {"r", "bf.card bf.debug bf.exists bf.info bf.mexists bf.scandump "
           "bitcount bitfield_ro bitpos digest dump expiretime geodist geohash geopos georadius_ro "
           "georadiusbymember_ro geosearch get getbit getrange hexpiretime hget hgetall hkeys hmget "
           "hpexpiretime hpttl hrandfield hscan httl hvals json.arrindex json.arrlen json.debug "
