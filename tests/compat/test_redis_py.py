@@ -36,6 +36,22 @@ class RedisPy(unittest.TestCase):
                     yield client
                     client.close()
 
+    def test_bloom_filters(self):
+        with new_cluster() as cluster:
+            for client in self.each_node_and_protocol(cluster):
+                bloom = client.bf()
+                self.assertTrue(bloom.reserve("k", 0.01, 2, expansion=4))
+                self.assertEqual([1, 1, 0, 1], bloom.madd("k", "a", "b", "a", "c"))
+                self.assertEqual([0, 1], bloom.insert("k", ["c", "d"], noCreate=True))
+                self.assertEqual((1, [1, 0], 4), (bloom.add("other", "a"), bloom.mexists("k", "d", "e"), bloom.card("k")))
+                info = bloom.info("k")
+                self.assertEqual(10, info["Capacity"] if isinstance(info, dict) else info.capacity)
+                cursor, data = bloom.scandump("k", 0)
+                while cursor != 0:
+                    bloom.loadchunk("copy", cursor, data)
+                    cursor, data = bloom.scandump("k", cursor)
+                self.assertEqual((1, 0), (bloom.exists("copy", "c"), bloom.exists("copy", "e")))
+
     def test_strings_numbers_and_expiry(self):
         with new_cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):

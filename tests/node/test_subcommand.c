@@ -108,7 +108,7 @@ TEST(subcommand, help_lists_what_is_not_refused)
     EXPECT_TEXT(fixture_say(&fixture, "MODULE HELP"),
                 "*5\r\n+MODULE <subcommand> [<argument> ...]. Subcommands are:\r\n+HELP\r\n"
                 "+    Shows this help.\r\n+LIST\r\n"
-                "+    Lists ReJSON and search, whose commands are built in.\r\n");
+                "+    Lists ReJSON, search and bf, whose commands are built in.\r\n");
     EXPECT_TRUE(strstr(fixture_say(&fixture, "SENTINEL HELP"), "FAILOVER") == NULL);
     fixture_close(&fixture);
 }
