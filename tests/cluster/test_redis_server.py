@@ -86,7 +86,7 @@ class Access(Case):
             client.call("AUTH", "app", "secret")
             self.assertRaisesRegex(ReplyError, "NOPERM", client.call, "SHUTDOWN")
             client.call("AUTH", "'a secret'")
-            self.assertRaisesRegex(ReplyError, "restart the server", client.call, "CONFIG", "SET", "requirepass", "b")
+            self.assertEqual(client.call("CONFIG", "SET", "requirepass", "b"), "OK")
             self.assertRaises(Lost, client.call, "SHUTDOWN", "now", "FORCE")
         server.wait_exit()
         self.assertRegex(server.log.read_text(), '(?i)shutdown.*"ok"')
