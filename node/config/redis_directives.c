@@ -5,6 +5,7 @@
 #define FIELD(field)                                                                               \
     .offset = offsetof(struct redis_conf, field), .size = sizeof(((struct redis_conf *)0)->field)
 #define CIPHERS_ADVICE "remove it if ECDHE with AES-GCM or ChaCha20-Poly1305 is acceptable"
+#define BLOOM_ADVICE "set it for each filter with BF.RESERVE"
 #define IMMUTABLE DIRECTIVE_IS_IMMUTABLE
 #define CONSTANT DIRECTIVE_IS_CONSTANT
 #define SECRET DIRECTIVE_IS_SECRET
@@ -81,6 +82,9 @@ static const struct redis_directive directives[] = {
      .advice = "use cluster-client HOST:PORT for Redis Cluster clients"},
     {DIRECTIVE_REJECTED, "sentinel",
      .advice = "the server itself answers Sentinel clients, for the name in sentinel-master"},
+    {DIRECTIVE_REJECTED, "bf-error-rate", .except = "0.01", .advice = BLOOM_ADVICE},
+    {DIRECTIVE_REJECTED, "bf-initial-size", .except = "100", .advice = BLOOM_ADVICE},
+    {DIRECTIVE_REJECTED, "bf-expansion-factor", .except = "2", .advice = BLOOM_ADVICE},
     {DIRECTIVE_REJECTED, "loadmodule search-* ts-* bf-* cf-*",
      .advice =
          "remove it; JSON, search and Bloom filters are built in, and there are no other modules"},

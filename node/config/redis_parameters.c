@@ -455,6 +455,7 @@ void redis_parameters_commit(struct config *config, const struct config *changed
 {
     char message[CONFIG_MESSAGE_SIZE];
     const struct parameter parameter = find(name);
+    CHECK(parameter.directive != NULL);
     const enum redis_directive_kind kind = parameter.directive->kind;
     config->keepalive_s = changed->keepalive_s;
     config->grants_channels = changed->grants_channels;

@@ -4,6 +4,7 @@
 import json
 import re
 import subprocess
+import sys
 
 import harness
 from harness import Client, Cluster
@@ -75,6 +76,20 @@ class Parameters(Case):
                 values = get(client)
             self.assertEqual({name: values.get(name) for name in given | expected}, given | expected)
             self.assertRegex(values["client-output-buffer-limit"], r"^normal \d+ 0 0 slave 1024 2000 3 pubsub \d+ 0 0$")
+
+    def test_protected_mode_changes_at_once(self):
+        self.prefix = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && ip address add 192.0.2.1 dev lo && exec "$@"', "-"]
+        if not harness.run_quiet(*self.prefix, "true"):
+            self.skipTest("needs network namespaces")
+        server = self.start("--protected-mode", "no", bind=())
+
+        def ask(host, line):
+            script = f"import socket; s = socket.create_connection({(host, server.port)}); s.send({line}); print(s.recv(99))"
+            return subprocess.check_output(["nsenter", "-t", str(server.process.pid), "-U", "-n", "--preserve-credentials",
+                                            sys.executable, "-c", script], text=True, timeout=30)
+        for value, reply in ((b"yes", "DENIED"), (b"no", "PONG")):
+            self.assertIn("+OK", ask("127.0.0.1", b"CONFIG SET protected-mode %s\n" % value))
+            self.assertIn(reply, ask("192.0.2.1", b"PING\n"))
 
     def test_tcp_keepalive_applies_to_new_connections(self):
         server = self.start("--tcp-keepalive", 0)

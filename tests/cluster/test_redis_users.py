@@ -5,6 +5,7 @@ import hashlib
 import os
 import shutil
 import signal
+import subprocess
 
 import harness
 from harness import Client, Cluster, Lost, ReplyError, wait_until
@@ -149,6 +150,22 @@ class WithoutFile(UsersCase):
         client.call("CONFIG", "SET", "requirepass", "secret")
         self.assertEqual(client.call("PING"), "PONG")
         self.assertRaisesRegex(ReplyError, "NOAUTH", server.call, "PING")
+
+    def test_changes_reach_other_shards(self):
+        server = self.start()
+        for words in (("shard", "add"), ("database", "move", "0", "1")):
+            subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{server.port}", *words], check=True,
+                           timeout=60, capture_output=True)
+        server.call("ACL", "SETUSER", "app", "on", ">a", *ALL)
+        app, blocked = self.connect(server, "app", "a"), self.connect(server, "app", "a")
+        # A long run of commands moves the connection to the shard's thread.
+        self.assertEqual(app.pipeline([("INCR", "k")] * 300)[-1], 300)
+        server.call("ACL", "SETUSER", "app", "-incr")
+        self.assertRaisesRegex(ReplyError, "NOPERM", app.call, "INCR", "k")
+        blocked.send("BLPOP", "list", 0)
+        server.call("ACL", "DELUSER", "app")
+        self.assertRaises(Lost, blocked.read)
+        self.assertRaises(Lost, app.call, "GET", "k")
 
     def test_acl_pubsub_default(self):
         server = self.start("--user", "a", "on", "--user", "b", "resetchannels", "--acl-pubsub-default", "allchannels")

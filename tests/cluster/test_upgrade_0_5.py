@@ -139,6 +139,20 @@ class Options(RollingUpgrade):
         wait_until("the node warns", lambda: "warn  max-connections is '900'" in node.log())
         self.assertEqual(b"900", node.call("CONFIG", "GET", "maxclients")[1])
 
+    def test_redis_parameters_reach_the_new_nodes_and_lrm_waits_for_the_old_one(self):
+        cluster = self.enterContext(harness.Cluster(3, start=False))
+        old, one, other = cluster.nodes
+        old.bin = RELEASE_0_5
+        cluster.start()
+        for leader in old, other:
+            cluster.kvctl("leader", "transfer", leader.name).check_returncode()
+            cluster.wait_converged()
+            one.call("CONFIG", "SET", "hz", leader.client_port, "slowlog-max-len", leader.client_port % 1000)
+            self.assertEqual((leader.client_port, leader.client_port % 1000), (
+                int(other.call("CONFIG", "GET", "hz")[1]), int(old.call("CONFIG", "GET", "slowlog-max-len")[1])))
+            self.assertRaisesRegex(harness.ReplyError, "version 9", one.call, "CONFIG", "SET", "maxmemory-policy", "allkeys-lrm")
+        self.assertRaisesRegex(harness.ReplyError, "version 9", one.call, "KV.BUDGET", 0, "POLICY", "volatile-lrm")
+
 
 class Files(test_encryption.Case):
     def test_0_5_opens_what_today_has_compacted_rotated_and_backed_up(self):

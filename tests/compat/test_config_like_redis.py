@@ -15,7 +15,7 @@ OWN = ("bind", "client-output-buffer-limit", "hide-user-data-from-log", "latency
        "stream-node-max-entries", "timeout", "tls-auth", "tls-c", "tls-key", "tls-port", "tls-protocols", "tracking-")
 # Redis checks these against its process or its cluster, or would act on them. Here they are only text.
 UNCHECKED = ("activedefrag", "appendonly", "cluster-announce-h", "locale-collate", "maxmemory", "oom-score-adj",
-             "proc-title-template", "watchdog-period", "key-load-delay")
+             "proc-title-template", "tls-replication", "watchdog-period", "key-load-delay")
 # FlashKV reports what is in force.
 NOT_REPEATED = ("appendfsync", "masterauth", "replica-read-only", "sanitize-dump-payload", "slave-read-only", "tcp-keepalive",
                 "tls-prefer-server-ciphers", "tls-session-caching")
