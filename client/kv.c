@@ -1,3 +1,4 @@
+#include "client/kv_broker.h"
 #include "client/kv_engine_inner.h"
 #include "client/kv_handle.h"
 
@@ -168,6 +169,7 @@ enum kv_err kv_handle_create(const struct kv_options *options, struct kv_access 
 enum kv_err kv_connect(const struct kv_options *options, struct kv **kv)
 {
     enum kv_err err = kv_handle_create(options, NULL, kv);
+    if (*kv != NULL && err == KV_OK && kv_broker_is_active()) err = kv_stay(*kv, KV_BROKER_ADDRESS);
     if (*kv != NULL && err == KV_OK) err = kv_ensure_connected(*kv);
     if (err == KV_ERR_NOMEM) {
         kv_close(*kv);

@@ -8,6 +8,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kv_broker.h"
+
 #define PORT_DEFAULT "6379"
 #define PORT_SIZE 6u /* "65535" and its zero byte */
 
@@ -69,6 +71,11 @@ enum kv_socket_status kv_socket_dial(int *fd, const struct sockaddr *target, soc
                                      int *error)
 {
     const int one = 1;
+    if (kv_broker_is_active()) {
+        *fd = broker_connect();
+        *error = *fd >= 0 ? 0 : errno;
+        return *error == 0 ? KV_SOCKET_OK : KV_SOCKET_LOST;
+    }
     *fd = socket(target->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (*fd < 0) {
         *error = errno;

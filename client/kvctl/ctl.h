@@ -29,7 +29,10 @@ struct ctl {
     bool colour;    /* standard output is a terminal that wants it */
     bool in_shell;  /* further commands follow on standard input, */
     bool is_script; /* not typed on a terminal: complaints name the line */
-    struct kv *kv;  /* NULL: not connected yet */
+    bool
+        is_helper; /* It runs as the helper process of a node (client/helper/), which logs its errors. */
+    bool writes_size; /* An export to standard output begins with "$SIZE\r\n", as SYNC replies. */
+    struct kv *kv;    /* NULL: not connected yet */
     int kv_database;
     bool lacks_recipient; /* The backup being written must not get data from an encrypted node. */
     const char *plaintext_warning; /* See ctl_encryption_prepare_warning(). */
@@ -106,6 +109,8 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_backup_stream(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_backup_list(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_export(struct ctl *ctl, const struct ctl_args *args);
+/* Writes an RDB file with only the function libraries to standard output. */
+enum ctl_exit ctl_export_functions(struct ctl *ctl);
 enum ctl_exit undo_flush(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit undo_key(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit undo_commit(struct ctl *ctl, const struct ctl_args *args);

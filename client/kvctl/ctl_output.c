@@ -163,6 +163,8 @@ const char *ctl_size_text(uint64_t bytes, char text[CTL_SIZE_TEXT])
 /* ---- progress -------------------------------------------------------------------------------- */
 
 #define REASON_MS 300 /* for the question why there was no answer */
+#define CTL_HELPER_NOTE                                                                            \
+    "note: " /* The node does not take such a line for the reason of a failure. */
 #define PROGRESS_TERMINAL_MS 200
 #define PROGRESS_LINE_MS 5000
 
@@ -187,7 +189,7 @@ void ctl_progress_begin(struct ctl_progress *progress, const struct ctl *ctl, co
 {
     const char *terminal = getenv("TERM");
     *progress = (struct ctl_progress){
-        .what = what, .begin_ms = ctl_now_ms(), .is_silent = ctl->json};
+        .what = what, .begin_ms = ctl_now_ms(), .is_silent = ctl->json || ctl->is_helper};
     progress->shown_ms = progress->begin_ms;
     progress->is_terminal = isatty(STDERR_FILENO) == 1 && terminal != NULL &&
                             strcmp(terminal, "dumb") != 0;
@@ -413,7 +415,11 @@ void ctl_note(const struct ctl *ctl, struct ctl_progress *progress, const char *
     (void)vsnprintf(message, sizeof message, format, args);
     va_end(args);
     ctl_progress_end(progress);
-    say(ctl, "{\"note\":", message, "}\n");
+    if (ctl->is_helper) {
+        (void)fprintf(stderr, CTL_HELPER_NOTE "%s\n", message);
+    } else {
+        say(ctl, "{\"note\":", message, "}\n");
+    }
 }
 
 enum ctl_exit ctl_flush(const struct ctl *ctl, enum ctl_exit exit)

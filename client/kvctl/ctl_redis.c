@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/kv_broker.h"
 #include "storage/base/limits.h"
 
 #define READ_SIZE (256u * KIB)
@@ -194,7 +195,7 @@ const struct resp_node *ctl_redis_field(const struct resp_node *array, const cha
 /* ---- connecting ------------------------------------------------------------------------------ */
 
 /* Returns 0 or an errno value. */
-static int dial_one(struct ctl_redis *redis, const struct addrinfo *target)
+static int open_socket(struct ctl_redis *redis, const struct addrinfo *target)
 {
     const int one = 1;
     int error = 0;
@@ -207,6 +208,19 @@ static int dial_one(struct ctl_redis *redis, const struct addrinfo *target)
         error = ETIMEDOUT;
         if (await(redis, POLLOUT)) (void)getsockopt(redis->fd, SOL_SOCKET, SO_ERROR, &error, &size);
     }
+    return error;
+}
+
+/* Likewise. */
+static int dial_one(struct ctl_redis *redis, const struct addrinfo *target)
+{
+    int error = 0;
+    if (kv_broker_is_active()) {
+        redis->fd = broker_connect();
+    } else {
+        error = open_socket(redis, target);
+    }
+    if (redis->fd < 0) return errno;
     if (error == 0) redis->bio = BIO_new_socket(redis->fd, BIO_CLOSE);
     if (redis->bio != NULL) return 0;
     (void)close(redis->fd);

@@ -20,28 +20,28 @@ static struct fingerprint hash_of(const char *value, uint64_t key_ms, uint64_t f
                        &(struct element){
                            .name = slice_text("b"), .value = slice_text(""), .expiry_ms = field_ms},
                        0);
-    return fingerprint_of(&digest);
+    return fingerprint_of_digest(&digest);
 }
 
 TEST(fingerprint, a_key_may_vanish_only_when_it_is_due)
 {
     const struct fingerprint written = hash_of("v", DUE_MS, 0);
-    EXPECT_TRUE(fingerprint_matches(written, written, EARLY_MS));
-    EXPECT_TRUE(fingerprint_matches(written, absent, DUE_MS));
-    EXPECT_FALSE(fingerprint_matches(written, absent, EARLY_MS));
-    EXPECT_FALSE(fingerprint_matches(written, hash_of("v", DUE_MS + 1, 0), EARLY_MS));
-    EXPECT_FALSE(fingerprint_matches(written, hash_of("v", 0, 0), DUE_MS));
-    EXPECT_FALSE(fingerprint_matches(written, hash_of("v", 2 * DUE_MS, 0), DUE_MS));
-    EXPECT_FALSE(fingerprint_matches(absent, written, DUE_MS));
+    EXPECT_TRUE(fingerprint_is_unchanged(written, written, EARLY_MS));
+    EXPECT_TRUE(fingerprint_is_unchanged(written, absent, DUE_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, absent, EARLY_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, hash_of("v", DUE_MS + 1, 0), EARLY_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, hash_of("v", 0, 0), DUE_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, hash_of("v", 2 * DUE_MS, 0), DUE_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(absent, written, DUE_MS));
 }
 
 TEST(fingerprint, an_expired_field_hides_no_change_to_the_others)
 {
     const struct fingerprint written = hash_of("v", 0, DUE_MS);
-    EXPECT_TRUE(fingerprint_matches(written, hash_of("v", 0, 0), DUE_MS));
-    EXPECT_FALSE(fingerprint_matches(written, hash_of("v", 0, 0), EARLY_MS));
-    EXPECT_FALSE(fingerprint_matches(written, hash_of("w", 0, 0), DUE_MS));
-    EXPECT_FALSE(fingerprint_matches(written, (struct fingerprint){0}, DUE_MS));
+    EXPECT_TRUE(fingerprint_is_unchanged(written, hash_of("v", 0, 0), DUE_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, hash_of("v", 0, 0), EARLY_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, hash_of("w", 0, 0), DUE_MS));
+    EXPECT_FALSE(fingerprint_is_unchanged(written, (struct fingerprint){0}, DUE_MS));
 }
 
 /* Compares two inventories that also have a key which expires early, and is gone from the second. */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kv_broker.h"
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_util.h"
@@ -111,8 +112,20 @@ static enum err list_replicas(struct fetch_node *node, const char *wanted, char 
                    "no replica of shard %u can be reached: see kvctl shard list", node->shard);
 }
 
+/* A helper process reaches only its node, which forwards the requests for shards that it lacks. */
+static enum err list_own_node(struct fetch_node *node)
+{
+    fetch_node_disconnect(node);
+    node->current = 0;
+    node->count = 1;
+    (void)snprintf(node->candidates[0].name, NAME_SIZE_MAX + 1, "this node");
+    (void)snprintf(node->candidates[0].client, ADDRESS_SIZE_MAX + 1, KV_BROKER_ADDRESS);
+    return OK;
+}
+
 enum err fetch_node_list(struct fetch_node *node, char *message)
 {
+    if (node->ctl->is_helper) return list_own_node(node);
     if (node->shard == 0) return list_members(node, node->wanted, message);
     const enum err err = list_replicas(node, node->wanted, message);
     /* The wanted node need not have every shard. */

@@ -1,15 +1,19 @@
 /* kvctl export: the command line, and the export to an RDB file. See docs/using/exporting.md. */
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <libgen.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/kvctl/copy/index_aux.h"
 #include "client/kvctl/copy/mirror.h"
 #include "client/kvctl/ctl_encryption.h"
 #include "client/kvctl/ctl_util.h"
+
+#define PAYLOAD_TRAILER_SIZE 10u
 
 enum { OPCODE_SELECT = 254, OPCODE_END };
 
@@ -76,9 +80,16 @@ static uint16_t version_of_key(const struct mirror_walk *walk, const struct form
     return format->ambiguous_version;
 }
 
+/* A node's own files must restore all of its data. */
+static bool has_indexes(const struct mirror *mirror)
+{
+    return mirror->import->ctl->is_helper && mirror->indexes.size > 0;
+}
+
 static uint16_t lowest_version(struct mirror *mirror, const struct format *format)
 {
-    uint16_t version = mirror->import->library_count > 0 ? RDB_VERSION_7_0 : RDB_VERSION_2_6;
+    uint16_t version = has_indexes(mirror) ? RDB_VERSION_4_0 : RDB_VERSION_2_6;
+    if (mirror->import->library_count > 0) version = RDB_VERSION_7_0;
     for (struct mirror_walk walk = {.mirror = mirror, .activity = "inspecting"};
          mirror_next(&walk);) {
         const uint16_t needed = version_of_key(&walk, format);
@@ -106,31 +117,65 @@ static void write_keys(struct mirror *mirror)
     }
 }
 
-static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *format)
+static bool encode(struct mirror *mirror, FILE *file, struct slice libraries)
 {
-    struct ctl_import *import = mirror->import;
     struct encoder *encoder = &mirror->encoder;
-    struct buf libraries = {0};
-    if (!mirror_load(mirror) || !mirror_find_corrupt(mirror)) return false;
-    if (ctl_import_selects_all(import))
-        import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
-    mirror_copy_indexes(mirror, false);
     encoder->file = file;
-    encoder->version = lowest_version(mirror, format);
+    encoder->flushed_size = encoder->checksum = 0;
     buf_printf(&encoder->out, encoder->version >= RDB_VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u",
                encoder->version);
+    if (has_indexes(mirror)) index_aux_write(&encoder->out, buf_slice(&mirror->indexes));
     buf_append(&encoder->out, libraries.data, libraries.size);
-    buf_close(&libraries);
     write_keys(mirror);
     if (!mirror_is_ok(mirror)) return false;
     buf_u8(&encoder->out, OPCODE_END);
     encoder_flush(encoder);
     buf_u64(&encoder->out, encoder->checksum);
     encoder_flush(encoder);
-    import->copied_size = encoder->flushed_size;
+    return mirror_is_ok(mirror);
+}
+
+static ssize_t discard(void *cookie, const char *data, size_t size)
+{
+    (void)cookie;
+    (void)data;
+    return (ssize_t)size;
+}
+
+/* The data and its time are fixed, so a second pass gives the same bytes. That needs no plaintext on disk. */
+static bool write_size(struct mirror *mirror, FILE *file, struct slice libraries)
+{
+    FILE *sink = fopencookie(NULL, "w", (cookie_io_functions_t){.write = discard});
+    const bool ok = sink != NULL && encode(mirror, sink, libraries);
+    if (sink != NULL) (void)fclose(sink);
+    if (ok && fprintf(file, "$%" PRIu64 "\r\n", mirror->encoder.flushed_size) > 0) return true;
+    ctl_import_fail(mirror->import, CTL_REFUSED, "file", "cannot write the file's size");
+    return false;
+}
+
+static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *format)
+{
+    struct ctl_import *import = mirror->import;
+    struct buf libraries = {0};
+    if (!mirror_load(mirror) || !mirror_find_corrupt(mirror)) return false;
+    if (ctl_import_selects_all(import))
+        import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
+    if (import->ctl->is_helper) {
+        mirror_assume_indexes(mirror);
+    } else {
+        mirror_copy_indexes(mirror, false);
+    }
+    mirror->encoder.file = file;
+    mirror->encoder.version = lowest_version(mirror, format);
+
+    const bool ok = (!import->ctl->writes_size ||
+                     write_size(mirror, file, buf_slice(&libraries))) &&
+                    encode(mirror, file, buf_slice(&libraries));
+    buf_close(&libraries);
+    import->copied_size = mirror->encoder.flushed_size;
     import->revision = replay_revision(mirror->shards[0]->replay);
     import->time_ms = mirror_checkpoint(mirror).time_ms;
-    return mirror_is_ok(mirror);
+    return ok;
 }
 
 /* Renames without replacing, and syncs the directory. Some network file systems support only link(). */
@@ -236,7 +281,7 @@ static void run(struct ctl_import *import, const struct ctl_args *args)
                   : "an RDB file is plaintext: pipe `kvctl export -` into a tool such as age");
     mirror_init(&mirror, import, args);
     (is_server ? export_server : export_file)(&mirror, args);
-    if (import->exit == CTL_DONE) {
+    if (import->exit == CTL_DONE && !import->ctl->is_helper) {
         ctl_note(import->ctl, &import->progress,
                  "not exported: users, cached scripts, quotas and lock fencing tokens%s",
                  ctl_import_selects_all(import)
@@ -249,4 +294,26 @@ static void run(struct ctl_import *import, const struct ctl_args *args)
 enum ctl_exit ctl_export(struct ctl *ctl, const struct ctl_args *args)
 {
     return ctl_import_run(ctl, args, run);
+}
+
+/* The payload of FUNCTION DUMP is the body of such a file, followed by a version and a checksum. */
+enum ctl_exit ctl_export_functions(struct ctl *ctl)
+{
+    const struct kv_reply *reply = NULL;
+    struct buf file = {0};
+    const enum ctl_exit exit = ctl_connect(ctl);
+    if (exit != CTL_DONE) return exit;
+    const enum kv_err err = ctl_query(ctl->kv, "FUNCTION", "DUMP", &reply);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    if (reply->type != KV_STRING || reply->size < PAYLOAD_TRAILER_SIZE)
+        return ctl_complain(ctl, CTL_REFUSED, "failed", "unexpected reply to FUNCTION DUMP");
+
+    buf_printf(&file, "REDIS%04u", RDB_VERSION_7_0);
+    buf_append(&file, reply->data, reply->size - PAYLOAD_TRAILER_SIZE);
+    buf_u8(&file, OPCODE_END);
+    buf_u64(&file, rdb_checksum_update(0, buf_slice(&file)));
+    if (ctl->writes_size) (void)printf("$%" PRIu64 "\r\n", file.size);
+    (void)fwrite(file.data, 1, file.size, stdout); /* ctl_flush() reports a failure. */
+    buf_close(&file);
+    return CTL_DONE;
 }

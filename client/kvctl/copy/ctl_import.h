@@ -154,6 +154,8 @@ void ctl_import_skip_index(struct ctl_import *import, const char *what, const ch
 
 /* Imports an RDB file, or passes a backup or an archive's directory on to mirror_import(). */
 void ctl_import_file(struct ctl_import *import, const struct ctl_args *args);
+/* For aof_replay.h: imports the RDB data at the start of an append-only file, and gives its @size. */
+enum ctl_exit ctl_import_aof_base(struct ctl *ctl, const struct ctl_args *args, uint64_t *size);
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args);
 
 #endif

@@ -16,6 +16,7 @@
 
 #include "client/kvctl/backup/age.h"
 #include "client/kvctl/backup/temporary.h"
+#include "client/kvctl/copy/index_aux.h"
 #include "client/kvctl/copy/spill.h"
 #include "client/kvctl/copy/target_index.h"
 #include "client/kvctl/copy/mirror.h"
@@ -37,6 +38,8 @@ struct input {
     uint64_t size;
     uint64_t read_size; /* bytes read so far, including rereads */
     bool is_verified;
+    bool is_aof_base; /* Commands may follow the RDB data, whose size is then rdb_size. */
+    uint64_t rdb_size;
     struct rdb_scratch room; /* for keys */
     struct buf functions;    /* as in rdb_file.functions */
     struct buf module_data;  /* likewise */
@@ -220,6 +223,9 @@ static void open_source(struct input *source, const char *path)
     source->path = is_stdin ? "standard input" : path;
     if (fd < 0 || fstat(fd, &status) != 0) {
         reject_path(source, strerror(errno));
+    } else if (source->import->ctl->is_helper && S_ISREG(status.st_mode)) {
+        source->size = (uint64_t)status.st_size;
+        map(source, fd);
     } else if (S_ISREG(status.st_mode) && is_backup_file(fd)) {
         mirror_import(source->import, source->args, path, (struct slice){0});
     } else if (S_ISDIR(status.st_mode)) {
@@ -253,6 +259,7 @@ static uint64_t verify(struct input *source)
     uint64_t valid_size = 0;
     uint64_t sum = 0;
     rdb_file_begin_range(&file, source->spool, slice_of(source->bytes, source->size));
+    file.is_aof_base = source->is_aof_base;
     file.functions = &source->functions;
     file.module_data = &source->module_data;
     while (rdb_file_next(&file, &source->room, &entry)) {
@@ -261,7 +268,8 @@ static uint64_t verify(struct input *source)
         valid_size = offset_of(source, &file);
     }
     if (file.wrong == NULL) {
-        const uint64_t size = offset_of(source, &file) - sizeof sum;
+        source->rdb_size = offset_of(source, &file);
+        const uint64_t size = source->rdb_size - sizeof sum;
         sum = rdb_checksum_range(source->spool, slice_of(source->bytes, size), &source->room);
         if (file.checksum != 0 && file.checksum != sum) file.wrong = "its checksum is wrong";
     }
@@ -316,6 +324,9 @@ static void copy_indexes(struct input *source)
     const struct slice *data = (const void *)source->module_data.data;
     for (uint64_t i = 0; i < source->module_data.size / sizeof *data; i++)
         read_module_data(source->import, rdb_view(source->spool, data[i]), &indexes);
+    if (!index_aux_read(rdb_input_of(source->spool, slice_of(source->bytes, source->size)),
+                        &indexes))
+        ctl_import_skip_index(source->import, "search indexes", "their definitions are corrupt");
     ctl_import_indexes(source->import, &indexes);
     buf_close(&indexes);
 }
@@ -343,6 +354,7 @@ static void walk(struct copy *copy, const char *activity)
     ctl_progress_end(&import->progress);
     ctl_progress_begin(&import->progress, import->ctl, activity);
     rdb_file_begin_range(file, source->spool, slice_of(source->bytes, source->size));
+    file->is_aof_base = source->is_aof_base;
     for (uint64_t count = 0; target_is_ok(&source->target); count++) {
         const uint64_t offset = offset_of(source, file);
         struct rdb_entry entry;
@@ -373,6 +385,7 @@ static bool load(struct copy *copy, const struct verifier_key *key, struct rdb_e
         struct rdb_file file = {
             .in = rdb_input_of(source->spool,
                                slice_of(source->bytes + key->tag, source->size - key->tag)),
+            .is_aof_base = source->is_aof_base,
             .version = source->file.version};
         if (!rdb_file_next(&file, &source->import->room, entry)) {
             ctl_import_fail(source->import, CTL_REFUSED, "file", "%s changed during the import",
@@ -411,16 +424,20 @@ static void import_keys(struct input *source)
     if (target_commit(&source->target, NULL)) copy_verify(copy, COPY_BUG_ADVICE);
 }
 
-void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
+/* Returns the size of the RDB data. */
+static uint64_t import_file(struct ctl_import *import, const struct ctl_args *args,
+                            bool is_aof_base)
 {
     struct buf key = {0};
     struct input source = {
         .import = import,
         .args = args,
+        .is_aof_base = is_aof_base,
         .target = {
             .import = import, .is_cluster = true, .may_pipeline = true, .may_be_unreadable = true}};
+    import->is_quiet = import->ctl->is_helper;
     open_source(&source, args->words[0].data);
-    if (source.bytes == NULL) return;
+    if (source.bytes == NULL) return 0;
     import->room.work = on_read;
     import->room.context = &source;
     source.room = import->room;
@@ -442,4 +459,24 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
     buf_close(&source.module_data);
     if (source.spool == NULL) (void)munmap(source.bytes, source.size);
     spill_close(&source.spill);
+    return source.rdb_size;
+}
+
+void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
+{
+    (void)import_file(import, args, false);
+}
+
+static uint64_t base_size; /* The result of import_base(). */
+
+static void import_base(struct ctl_import *import, const struct ctl_args *args)
+{
+    base_size = import_file(import, args, true);
+}
+
+enum ctl_exit ctl_import_aof_base(struct ctl *ctl, const struct ctl_args *args, uint64_t *size)
+{
+    const enum ctl_exit exit = ctl_import_run(ctl, args, import_base);
+    *size = base_size;
+    return exit;
 }

@@ -17,7 +17,7 @@ static uint64_t end_ms_of(const struct ctl_digest *digest)
     return is_volatile && digest->field_end_ms < key_ms ? digest->field_end_ms : key_ms;
 }
 
-struct fingerprint fingerprint_of(const struct ctl_digest *digest)
+struct fingerprint fingerprint_of_digest(const struct ctl_digest *digest)
 {
     if (digest->size == 0) return (struct fingerprint){.stable = FINGERPRINT_ABSENT};
     const uint64_t stable[] = {digest->content - digest->volatile_content - digest->cached,
@@ -45,7 +45,7 @@ bool fingerprint_is_due(struct fingerprint print, uint64_t now_ms)
            print.due_s <= now_ms / 1000 + FINGERPRINT_CLOCK_ERROR_S;
 }
 
-bool fingerprint_matches(struct fingerprint written, struct fingerprint found, uint64_t now_ms)
+bool fingerprint_is_unchanged(struct fingerprint written, struct fingerprint found, uint64_t now_ms)
 {
     const bool is_due = fingerprint_is_due(written, now_ms);
     const bool is_over = written.end_s <= now_ms / 1000 + FINGERPRINT_CLOCK_ERROR_S;

@@ -40,12 +40,13 @@ struct fingerprint_table {
     struct keydir *spaces[FINGERPRINT_SPACES];
 };
 
-struct fingerprint fingerprint_of(const struct ctl_digest *digest);
+struct fingerprint fingerprint_of_digest(const struct ctl_digest *digest);
 /* For a value whose expiry times on the target are not known exactly. */
 struct fingerprint fingerprint_without_times(struct fingerprint print);
 bool fingerprint_is_due(struct fingerprint print, uint64_t now_ms);
 /* Whether a key that was @written can be @found at @now_ms, although no client has changed it. */
-bool fingerprint_matches(struct fingerprint written, struct fingerprint found, uint64_t now_ms);
+bool fingerprint_is_unchanged(struct fingerprint written, struct fingerprint found,
+                              uint64_t now_ms);
 
 struct fingerprint_id fingerprint_id_of(uint64_t space, struct slice name);
 /* The table does not store FINGERPRINT_ABSENT, and returns it for an unknown @id. */

@@ -15,7 +15,7 @@ struct fingerprint guard_fingerprint(const struct guard *guard, const struct rdb
     struct ctl_digest digest = {.expiry_ms = entry->expiry_ms,
                                 .ignores_producers = !target_has_stream_extensions(target)};
     const bool is_valid = ctl_digest_add_value(&digest, target->import, &entry->value);
-    struct fingerprint print = fingerprint_of(&digest);
+    struct fingerprint print = fingerprint_of_digest(&digest);
     if (!is_valid || (digest.type == KEY_JSON && !target->is_cluster))
         print.stable = FINGERPRINT_ANY;
     return print;
@@ -34,7 +34,8 @@ void guard_remember(struct guard *guard, struct fingerprint_id id, struct finger
 
 void guard_adopt(struct guard *guard, const struct verifier_key *key)
 {
-    guard_remember(guard, fingerprint_id_of(key->database, key->key), fingerprint_of(&key->copy));
+    guard_remember(guard, fingerprint_id_of(key->database, key->key),
+                   fingerprint_of_digest(&key->copy));
 }
 
 bool guard_keeps(const struct guard *guard, uint64_t space, struct slice name)
@@ -152,17 +153,18 @@ bool guard_may_have_evicted(struct guard *guard, uint64_t database)
 bool guard_may_recreate(struct guard *guard, const struct verifier_key *key,
                         const struct rdb_entry *entry)
 {
-    return fingerprint_matches(guard_fingerprint(guard, entry), fingerprint_of(&key->copy),
-                               target_now_ms(guard->target)) ||
+    return fingerprint_is_unchanged(guard_fingerprint(guard, entry),
+                                    fingerprint_of_digest(&key->copy),
+                                    target_now_ms(guard->target)) ||
            guard_may_have_evicted(guard, key->database) ||
            guard_may_overwrite(guard, key->database, key->key);
 }
 
 static bool is_unchanged(const struct guard *guard, const struct verifier_key *key)
 {
-    return fingerprint_matches(
+    return fingerprint_is_unchanged(
         fingerprint_get(&guard->prints, fingerprint_id_of(key->database, key->key)),
-        fingerprint_of(&key->copy), target_now_ms(guard->target));
+        fingerprint_of_digest(&key->copy), target_now_ms(guard->target));
 }
 
 static bool is_conflict(struct guard *guard, const struct guard_write *write,
@@ -170,7 +172,8 @@ static bool is_conflict(struct guard *guard, const struct guard_write *write,
 {
     if (is_unchanged(guard, key)) return false;
     if (((write->kind == GUARD_REPLACE && !write->is_read_back) || was_sent) &&
-        fingerprint_matches(write->print, fingerprint_of(&key->copy), target_now_ms(guard->target)))
+        fingerprint_is_unchanged(write->print, fingerprint_of_digest(&key->copy),
+                                 target_now_ms(guard->target)))
         return false;
     return verifier_exists(key) || !guard_may_have_evicted(guard, key->database);
 }

@@ -125,7 +125,7 @@ void guard_note_rehearsed(struct guard *guard, const struct guard_write *writes,
         /* A key that was equal may be visited again, because SCAN has duplicates. */
         if (fingerprint_get(&guard->prints, write->id).stable != FINGERPRINT_ABSENT) continue;
         if (verifier_exists(key)) {
-            fingerprint_set(&guard->census.differing, write->id, fingerprint_of(&key->copy));
+            fingerprint_set(&guard->census.differing, write->id, fingerprint_of_digest(&key->copy));
         } else if (may_be_deleted[i] && guard->is_repeat) {
             fingerprint_set(&guard->census.missing, write->id, print);
         }
@@ -173,7 +173,7 @@ static void classify(void *context, const struct verifier_key *last)
         const enum group period = follows_end[i] ? AFTER : follows_start[i] ? DURING : BEFORE;
         if (is_extra(guard, id) || period == BEFORE)
             fingerprint_set(&recall->groups[is_extra(guard, id) ? period : RETURNED], id,
-                            fingerprint_of(&keys[i].copy));
+                            fingerprint_of_digest(&keys[i].copy));
     }
 }
 
