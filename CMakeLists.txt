@@ -105,8 +105,11 @@ endif()
 # ---- programs ------------------------------------------------------------------------------------------
 
 if(EXISTS ${PROJECT_SOURCE_DIR}/node/server/host/main.c)
-  add_executable(kvnode node/server/host/main.c)
-  target_link_libraries(kvnode PRIVATE kv_host)
+  # It is also its own helper process, which runs the import and export of kvctl.
+  file(GLOB helper_sources CONFIGURE_DEPENDS client/helper/*.c)
+  add_executable(kvnode node/server/host/main.c ${helper_sources})
+  target_link_libraries(kvnode PRIVATE kv_host kv_ctl)
+  target_link_options(kvnode PRIVATE -Wl,--as-needed)
   # Names instead of addresses in the stack of a crash report, and an ID that finds the debug symbols.
   target_link_options(kvnode PRIVATE -rdynamic -Wl,--build-id)
   # Under this name it takes the options of Redis. The link is not in bin, where it could shadow an installed Redis.

@@ -68,6 +68,7 @@ MAY_INCLUDE = {
     "node/resp": ("node/resp",),
     "client": ("client", "node/resp"),
     "client/join": ("client", *ROOMS),
+    "client/helper": ("client", "client/helper", *KVCTL, *ROOMS),
     # kvctl works on the files of stopped nodes, too.
     **{name: (*KVCTL[:at + 1], "client", *ROOMS[:-1]) for at, name in enumerate(KVCTL)},
     "tests": (*ROOMS, "client", *KVCTL, "tests"),
@@ -100,6 +101,7 @@ PREFIXES = {
     "storage/base/check": ("check_", "fatal"),
     "client/kvctl/kvctl": ("main", "ctl_"),
     "node/server/host/main": ("main",),
+    "client/helper/helper_main": ("helper_", "ctl_option_name"),
     "client/examples/config": ("main",),
     "client/examples/counter": ("main",),
     "client/examples/loop": ("main",),

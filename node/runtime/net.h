@@ -55,6 +55,16 @@ enum net_shard_state {
     NET_SHARD_RUNNING, /* Includes starting, stopping and being deleted. */
 };
 
+/* Options of net.export_read. */
+enum net_export {
+    NET_EXPORT_FUNCTIONS = 1, /* Only the function libraries. */
+    NET_EXPORT_UNSIZED =
+        2, /* Without "$SIZE\r\n" in front, which takes another pass over the data. */
+};
+
+/* Whether a stop writes the RDB file. */
+enum net_shutdown { NET_SHUTDOWN_DEFAULT, NET_SHUTDOWN_NOSAVE, NET_SHUTDOWN_SAVE };
+
 struct net {
     void *context;
     bool is_batching;   /* The sockets of several clients share a system call. */
@@ -107,16 +117,16 @@ struct net {
     enum err (*load_users)(void *context, uint64_t *ticket, char *message);
     /* Likewise, but replaces aclfile with the current users. */
     enum err (*save_users)(void *context, uint64_t *ticket, char *message);
-    /* Gives the next @bytes of an RDB file for the SYNC of session @id, which are valid until the next call; may be NULL.
+    /* May be NULL. Gives the next @bytes of an RDB file for the SYNC of session @id, valid until the next call.
      * @ticket is 0 at first. ERR_MORE: there are bytes. ERR_AGAIN: there are none yet. OK: the file is complete. Other
      * errors come with a @message. */
-    enum err (*export_read)(void *context, uint64_t id, bool is_functions_only, uint64_t *ticket,
+    enum err (*export_read)(void *context, uint64_t id, uint8_t options, uint64_t *ticket,
                             struct slice *bytes, char *message);
     struct saves *saves; /* NULL unless the node runs as redis-server. */
     /* Likewise. Makes temporary data permanent, or @message says why it cannot. */
     bool (*save)(void *context, char *message);
     /* Likewise. Stops the node. The client sees the end of @connection (may be NULL) only at exit. */
-    void (*shutdown)(void *context, void *connection, bool is_nosave);
+    void (*shutdown)(void *context, void *connection, enum net_shutdown how);
     /* NULL: nobody knows. */
     void (*process)(void *context, struct net_process *process);
     /* Handles that the process has, and may have. It may take a microsecond for each. NULL: nobody knows. */

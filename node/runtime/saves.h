@@ -1,7 +1,7 @@
 /* saves.h - the state of the RDB file in redis-server mode. The core requests saves here, and the host performs them
  * one at a time (node/server/host/host_redis_save.h).
  *
- * A save covers the writes that were acknowledged before it began, so only one that begins later satisfies a request. */
+ * A save covers the writes that were acknowledged before it began, so a request needs one that begins later. */
 #ifndef KV_RUNTIME_SAVES_H
 #define KV_RUNTIME_SAVES_H
 

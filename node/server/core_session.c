@@ -8,6 +8,7 @@
 #include "node/server/abandon.h"
 #include "node/server/client_eviction.h"
 #include "node/server/commands/cmd_discovery.h"
+#include "node/server/core_helper.h"
 #include "node/server/core_inner.h"
 #include "node/server/drain.h"
 #include "node/server/output_stall.h"
@@ -74,6 +75,17 @@ struct session *core_client_open(struct core *core, void *connection, enum clien
     session->is_internal = advertise_is_internal(core, address);
     core->stats.connections_total++;
     login_open(core, session);
+    return session;
+}
+
+struct session *core_helper_open(struct core *core, void *connection)
+{
+    if (repair_records_active(core->shard) || core_closing(core)) return NULL;
+    struct session *session = add_session(core, SESSION_CLIENT, connection);
+    client_id_register(core, session, client_id_next(core));
+    (void)snprintf(session->address, sizeof session->address, "helper:0");
+    login_init(core, session);
+    login_set(core, session, NULL, LOGIN_SYSTEM);
     return session;
 }
 

@@ -188,31 +188,29 @@ class Data(Case):
         for server in [self.spawn(port=old.port) for old in reversed(servers)]:
             self.assertEqual(int(server.wait().call("GET", "port")), server.port)
 
-    def test_a_new_port_starts_from_a_copy_of_what_was_saved(self):
+    def test_the_port_does_not_select_the_data(self):
         (self.top / "key").write_text(os.urandom(32).hex())
         (self.top / "key").chmod(0o600)
-        key = ("--encryption-key-file", self.top / "key")
-        first = self.start(*key, "--name", "first")
-        first.call("SET", "a", 1)
-        first.shutdown()
-        self.assert_rejected("encryption-key-file")
-        self.assertEqual(os.listdir(self.dir / "flashkv-data"), [f"dump.rdb@{first.port}"])
+        key, usual = ("--encryption-key-file", self.top / "key"), free_port()
+        for count, (port, stop) in enumerate(((usual, Server.stop), (None, Server.kill), (usual, Server.kill),
+                                              (None, Server.shutdown), (usual, Server.stop)), 1):
+            server = self.start(*key, "--appendonly", "yes", port=port)
+            self.assertEqual(server.call("INCR", "starts"), count)
+            stop(server)
+            self.assert_rejected("encryption-key-file")
+            self.assertEqual(len(list(self.dir.rglob("identity"))), 1)
         self.assertEqual(self.start("--dbfilename", "other.rdb").call("DBSIZE"), 0)
-        second = self.start(*key, "--appendonly", "yes")
-        self.assertEqual(second.call("INCR", "a"), 2)
-        second.kill()
-        self.assertEqual(self.start(*key).call("GET", "a"), b"2")
-        self.assertEqual(self.start(*key, port=first.port).call("GET", "a"), b"1")
 
-    def test_a_save_point_survives_a_kill_and_a_new_port(self):
-        first = self.start("--save", 1, 1, "--save", 900, 1)
+    def test_a_second_server_starts_from_the_rdb_file_and_replaces_nothing(self):
+        first = self.start()
         first.call("SET", "a", 1)
-        wait_until("the save point has passed", lambda: list(self.dir.glob("flashkv-data/*/saved")))
-        first.kill()
+        first.call("SAVE")
+        first.call("SET", "a", 2)
         second = self.start()
-        self.assertEqual(second.call("GET", "a"), b"1")
+        self.assertEqual(second.call("INCRBY", "a", 10), 11)
+        first.kill()
         second.stop()
-        self.assertIn(f"@{second.port} was saved later", self.start(port=first.port).log.read_text())
+        self.assertEqual(self.start().call("GET", "a"), b"2")
 
     def test_sockets_in_temporary_directories_leave_no_copies(self):
         def increment(folder, *flags, stop=Server.stop):
@@ -227,8 +225,8 @@ class Data(Case):
             with tempfile.TemporaryDirectory(dir=self.top) as folder:
                 self.assertEqual(increment(folder, *flags, stop=stop), value)
             self.assert_rejected("cannot listen", "--unixsocket", "missing/s", port=0)
-            self.assertEqual(len(os.listdir(self.dir / "flashkv-data")), 2)
-        self.assertEqual(increment(self.top), 2)
+            self.assertEqual(len(list(self.dir.rglob("identity"))), 1)
+        self.assertEqual(increment(self.top), 5)
 
     def test_a_wrong_key_changes_nothing(self):
         def contents():
@@ -282,16 +280,6 @@ class Data(Case):
         self.assertRaisesRegex(ReplyError, "Errors trying to SHUTDOWN", server.call, "SHUTDOWN", "SAVE")
         server.shutdown("SAVE", "FORCE")
         self.assertEqual(os.listdir(self.dir), ["locked"])
-
-    def test_no_empty_start_beside_the_files_of_redis(self):
-        (self.dir / "appendonlydir").mkdir()
-        for name in ("appendonlydir/appendonly.aof.manifest", "appendonly.aof", "dump.rdb"):
-            (self.dir / name).write_text("data")
-            self.assert_rejected(f"Redis' {name},.*kvctl import")
-        self.assert_rejected("dump.rdb", *NO_SAVE)
-        self.start("--ignore-redis-files", "yes").shutdown("SAVE")
-        self.assertIn("dump.rdb is neither loaded", self.start().log.read_text())
-        self.assertEqual((self.dir / "dump.rdb").read_text(), "data")
 
     def test_a_named_data_directory_is_neither_deleted_nor_overlooked(self):
         server = self.start("--data", "data", *NO_SAVE)

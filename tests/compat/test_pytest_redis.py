@@ -48,8 +48,8 @@ class DropIn(Case):
     def test_import_of_a_snapshot(self):
         with Redis(options=("--dir", self.dir)) as redis, harness.Client(redis.port) as client:
             client.pipeline([("SET", "a", 1), ("SAVE",)])
-        self.assert_rejected("--ignore-redis-files yes")
         server = self.start("--ignore-redis-files", "yes")
+        self.assertEqual(server.call("DBSIZE"), 0)
         clients.run(os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{server.port}", "import", "dump.rdb",
                     folder=self.dir)
         server.stop()

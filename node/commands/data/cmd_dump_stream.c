@@ -1,5 +1,7 @@
 /* cmd_dump_stream.c - DUMP and RESTORE of streams (node/types/rdb_stream.h). */
 #include "node/commands/data/cmd_dump.h"
+#include "node/config/config.h"
+#include "node/runtime/context.h"
 #include "node/types/rdb_stream.h"
 #include "node/types/stream_dedup.h"
 #include "node/types/stream_groups.h"
@@ -153,9 +155,18 @@ struct restore_state {
     struct slice producer;
 };
 
+/* Stored times follow the log's clock, so one that is years ahead would keep its entry from ever becoming idle. Such
+ * times arrive while an append-only file is loaded (node/server/host/host_redis_load.h). */
+static int64_t plausible_time(const struct eval *eval, int64_t unix_ms)
+{
+    const int64_t year_ms = INT64_C(365) * 24 * 3600 * 1000;
+    const int64_t now_ms = (int64_t)eval->now.wall_ms;
+    return eval->core->config->is_redis_server && unix_ms > now_ms + year_ms ? now_ms : unix_ms;
+}
+
 static int64_t log_time(const struct eval *eval, int64_t unix_ms)
 {
-    return stream_log_time(eval->now, unix_ms < 0 ? 0 : unix_ms);
+    return stream_log_time(eval->now, unix_ms < 0 ? 0 : plausible_time(eval, unix_ms));
 }
 
 static void restore_group(struct restore_state *to, const struct rdb_stream_item *item)
@@ -215,7 +226,8 @@ static void restore_item(struct restore_state *to, const struct rdb_stream_item 
         if (stream_groups_find_consumer(&to->group, item->bytes, &to->consumer))
             task_fail(eval, DUMP_BAD_FORMAT);
         to->consumer.is.seen_ms = log_time(eval, item->time_ms);
-        to->consumer.is.active_ms = stream_log_time(eval->now, item->active_ms);
+        to->consumer.is.active_ms = stream_log_time(eval->now,
+                                                    plausible_time(eval, item->active_ms));
         stream_groups_add_consumer(&to->consumer);
         break;
     case RDB_STREAM_PENDING:

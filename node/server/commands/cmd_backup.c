@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/acl/login.h"
+#include "node/acl/helper_login.h"
 #include "node/engine/eval.h"
 #include "node/engine/run/backups.h"
 #include "node/engine/shard.h"
@@ -295,7 +295,8 @@ void cmd_kv_backup(struct eval *eval)
     const bool is_cut = eval->count == 2 && slice_equal_fold(eval->args[1], "cut");
     const bool names_shard = eval->count >= 4 &&
                              slice_equal_fold(eval->args[eval->count - 2], "shard");
-    const bool is_system = login != NULL && login->way == LOGIN_SYSTEM;
+    const bool is_system = login != NULL && login->way == LOGIN_SYSTEM &&
+                           !login_is_helper(eval->session);
     const bool is_start = slice_equal_fold(eval->args[1], "begin") ||
                           slice_equal_fold(eval->args[1], "log") ||
                           slice_equal_fold(eval->args[1], "select");

@@ -1,5 +1,6 @@
 #include "node/server/commands/cmd_pause.h"
 
+#include "node/acl/helper_login.h"
 #include "node/commands/cmd_parts.h"
 #include "node/commands/manual.h"
 #include "node/commands/multi/txn.h"
@@ -19,6 +20,20 @@ static void pause_here(struct core *core, uint64_t ms, bool is_all)
     if (until_ms > pause->until_ms) pause->until_ms = until_ms;
     core->filters |= FILTER_PAUSE;
     pause->is_all = pause->is_all || is_all;
+}
+
+void cmd_pause_writes(struct core *core)
+{
+    pause_here(core, INT64_MAX, false);
+}
+
+void cmd_pause_close_clients(struct core *core)
+{
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        if (session->head.wait != WAIT_CLIENT_PAUSE) continue;
+        session->closing = true;
+        sessions_mark_dirty(core, session);
+    }
 }
 
 static void begin_pause(struct eval *eval, uint64_t ms, bool is_all)
@@ -136,7 +151,7 @@ bool cmd_pause_delays(struct core *core, struct session *session, const struct c
     const struct cmd_pause *pause = core->pause;
     if (session_is_proxy(session) || session_is_upstream(session) || has_begun(&session->head))
         return false;
-    if (probe_owns(session)) return false;
+    if (probe_owns(session) || login_is_helper(session)) return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
     /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */
     if (traits_is_internal(command) && session->id == pause->session &&

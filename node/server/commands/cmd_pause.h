@@ -21,6 +21,10 @@ struct cmd_pause {
     uint64_t session, command_count;
 };
 
+/* For the last save before a stop: pauses writes until the node stops, and closes the clients that wait. */
+void cmd_pause_writes(struct core *core);
+void cmd_pause_close_clients(struct core *core);
+
 /* During a pause: returns whether the head command of @session must wait. */
 bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
                       const struct slice *args, uint32_t count);

@@ -1,13 +1,17 @@
 /* cmd_persistence.c - SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF and SHUTDOWN.
  *
- * A write is on a quorum of disks before it is acknowledged, so there is never anything to write. But redis-server
- * mode without persistence deletes its data when it stops, unless a client has saved it. */
+ * A write is on a quorum of disks before it is acknowledged, so a cluster has nothing to save. In redis-server mode,
+ * clients save to obtain the RDB file, which the host writes (node/runtime/saves.h). Saving also keeps the data of a
+ * server without persistence. */
 #include "node/engine/eval.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
+#include "node/runtime/saves.h"
 #include "node/session/session.h"
 #include "storage/store_space.h"
+
+#define IN_PROGRESS "ERR Background save already in progress"
 
 static bool try_save(const struct net *net, char *message)
 {
@@ -21,25 +25,64 @@ static bool save(struct eval *eval)
     return try_save(eval->core->net, message) || eval_errorf(eval, "ERR %s", message);
 }
 
-void cmd_save(struct eval *eval)
+static bool is_in_background(const struct saves *saves)
 {
-    if (save(eval)) eval_ok(eval);
+    return saves->requested == SAVES_BACKGROUND || saves->running == SAVES_BACKGROUND;
 }
 
+/* ERR_AGAIN: the command is deferred. Other errors have a @message. */
+static enum err save_and_wait(struct eval *eval, char *message)
+{
+    struct saves *saves = eval->core->net->saves;
+    struct session *session = eval->session;
+    uint64_t *ticket = &session->head.acks.ticket;
+    if (*ticket == 0) {
+        /* The file must include this client's earlier writes. */
+        if (eval_defer_local(eval, session->wait_count > 0, WAIT_PIPELINE)) return ERR_AGAIN;
+        if (!try_save(eval->core->net, message)) return ERR_IO;
+        *ticket = saves_request(saves, SAVES_FOREGROUND);
+    }
+    if (eval_defer_local(eval, saves->ended_number < *ticket, WAIT_BACKUP)) return ERR_AGAIN;
+    return saves->error[0] == 0 ? OK : err_say(ERR_IO, message, "%s", saves->error);
+}
+
+void cmd_save(struct eval *eval)
+{
+    char message[ERR_MESSAGE_SIZE];
+    const struct saves *saves = eval->core->net->saves;
+    if (saves != NULL && eval->session->head.acks.ticket == 0 && is_in_background(saves)) {
+        eval_error(eval, IN_PROGRESS);
+        return;
+    }
+    const enum err err = saves != NULL ? save_and_wait(eval, message) : OK;
+    if (err == OK) eval_ok(eval);
+    if (err != OK && err != ERR_AGAIN) eval_errorf(eval, "ERR %s", message);
+}
+
+/* SCHEDULE changes nothing: in Redis it waits for a rewrite of the append-only file, which delays no save here. */
 void cmd_bgsave(struct eval *eval)
 {
     if (eval->count > 2 || (eval->count == 2 && !slice_equal_fold(eval->args[1], "schedule"))) {
         eval_syntax_error(eval);
         return;
     }
+    struct saves *saves = eval->core->net->saves;
+    if (saves != NULL && is_in_background(saves)) {
+        eval_error(eval, IN_PROGRESS);
+        return;
+    }
     if (!save(eval)) return;
+    if (saves != NULL) (void)saves_request(saves, SAVES_BACKGROUND); /* Nobody waits for it. */
     resp_put_simple(eval->out, "Background saving started"); /* Clients compare this text. */
 }
 
-/* Every write acknowledged until now is durable. Clients poll for a change after BGSAVE, so the time must advance. */
+/* In a cluster, every write acknowledged until now is durable. Clients poll for a change after BGSAVE, so the time must
+ * advance, unlike that of the last backup. */
 void cmd_lastsave(struct eval *eval)
 {
-    resp_put_int(eval->out, (int64_t)(eval_now(eval).wall_ms / 1000));
+    const struct saves *saves = eval->core->net->saves;
+    resp_put_int(eval->out,
+                 (int64_t)(saves != NULL ? saves->saved_s : eval_now(eval).wall_ms / 1000));
 }
 
 void cmd_bgrewriteaof(struct eval *eval)
@@ -95,7 +138,9 @@ void cmd_shutdown(struct eval *eval)
         return;
     }
 
-    if (flags.save && !try_save(net, message)) {
+    const enum err err = flags.save ? save_and_wait(eval, message) : OK;
+    if (err == ERR_AGAIN) return;
+    if (err != OK) {
         logger_write(eval->core, CONFIG_WARN, "redis_data", "SHUTDOWN cannot save: %s", message);
         if (!flags.force) {
             eval_error(eval, "ERR Errors trying to SHUTDOWN. Check logs.");
@@ -103,6 +148,8 @@ void cmd_shutdown(struct eval *eval)
         }
     }
     session->closing = true;
-    net->shutdown(net->context, session->departure.is_reset ? NULL : session->connection,
-                  flags.nosave);
+    const enum net_shutdown how = flags.nosave || err != OK ? NET_SHUTDOWN_NOSAVE
+                                  : flags.save              ? NET_SHUTDOWN_SAVE
+                                                            : NET_SHUTDOWN_DEFAULT;
+    net->shutdown(net->context, session->departure.is_reset ? NULL : session->connection, how);
 }

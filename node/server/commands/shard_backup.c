@@ -1,5 +1,6 @@
 #include "node/server/commands/shard_backup.h"
 
+#include "node/acl/helper_login.h"
 #include "node/engine/eval.h"
 #include "node/engine/run/backups.h"
 #include "node/replication/bus/shard_status.h"
@@ -155,6 +156,21 @@ static void call(struct eval *eval, struct bus_address to, const struct slice *a
                     to.shard);
 }
 
+/* kvctl connects to a node with a replica. The node's helper process cannot, so it is served by one that is up. */
+static uint64_t serving_node(const struct eval *eval, uint8_t id)
+{
+    const struct shard_map *map = eval->core->sharding->map;
+    const uint64_t self = bus_self(eval->core).node;
+    if (!login_is_helper(eval->session) || map == NULL) return self;
+    uint64_t chosen = 0;
+    for (uint32_t i = 0; i < map->shards[id].replica_count; i++) {
+        const uint64_t node = map->shards[id].replicas[i];
+        if (shard_status_is_up(eval->core, id, node) && (chosen == 0 || node == self))
+            chosen = node;
+    }
+    return chosen != 0 ? chosen : self;
+}
+
 void shard_backup_forward(struct eval *eval)
 {
     const uint32_t count = eval->count - 2;
@@ -168,6 +184,7 @@ void shard_backup_forward(struct eval *eval)
         const struct slice name = slice_text("KV.INDEX");
         call(eval, shard_status_address(eval->core, (uint8_t)id), &name, 1);
     } else {
-        call(eval, (struct bus_address){bus_self(eval->core).node, (uint8_t)id}, eval->args, count);
+        call(eval, (struct bus_address){serving_node(eval, (uint8_t)id), (uint8_t)id}, eval->args,
+             count);
     }
 }

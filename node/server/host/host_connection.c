@@ -7,6 +7,7 @@
 
 #include "node/config/exposure.h"
 #include "node/metadata/map/shard_map.h"
+#include "node/server/core_helper.h"
 #include "node/server/host/host_tsan.h"
 #include "raft/handshake.h"
 #include "storage/base/check.h"
@@ -211,6 +212,8 @@ static void admit(struct host_connection *connection)
     connection->is_tls = tls != NULL;
     if (is_link) {
         connection->session = core_link_open(core, connection);
+    } else if (connection->is_helper) {
+        connection->session = core_helper_open(core, connection);
     } else if (is_denied(connection)) {
         (void)host_socket_send(&connection->socket, (const uint8_t *)PROTECTED, strlen(PROTECTED),
                                strlen(PROTECTED));
@@ -751,6 +754,14 @@ void host_connection_adopt(struct host_net *net, int file, struct slice input,
     if (connection == NULL) return;
     begin(connection, CONFIG_PEER, tls_accept);
     if (input.size > 0) receive(connection, input);
+}
+
+void host_connection_adopt_helper(struct host_net *net, int file)
+{
+    struct host_connection *connection = create_from(net, HOST_PORT_UNIX, file);
+    if (connection == NULL) return;
+    connection->is_helper = true;
+    begin(connection, CONFIG_CLIENT, NULL);
 }
 
 void host_connection_attach(struct host_connection *connection, int file, struct host_tls *tls)

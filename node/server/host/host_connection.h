@@ -47,6 +47,7 @@ struct host_connection {
     /* These remain available while another thread has the TLS state. */
     bool is_tls;
     STACK_OF(X509) * chain; /* a client's verified certificate chain; NULL: none presented */
+    bool is_helper;         /* see host_connection_adopt_helper() */
     bool is_dropped;
     bool is_held;      /* see host_connection_hold() */
     bool is_discarded; /* closing resets the connection */
@@ -62,6 +63,8 @@ void host_connection_accept(struct host_net *net, enum host_port port_kind,
 /* Implements host_net_adopt_link(). */
 void host_connection_adopt(struct host_net *net, int file, struct slice input,
                            struct host_tls_accept *tls_accept);
+/* Takes @file, a socket of the helper process (host_helper.h), which needs no authentication. */
+void host_connection_adopt_helper(struct host_net *net, int file);
 /* Takes @file and a reference to @loan, and passes the socket to core_client_adopt(). */
 void host_connection_borrow(struct host_net *net, int file, struct host_loan *loan, uint64_t ticket,
                             struct slice input);

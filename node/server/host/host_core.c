@@ -22,11 +22,20 @@
 #define DATA_FILES_MIN 8u
 #define LOOP_FILES 12u /* Descriptors of an event loop, its mailbox and its directory. */
 
+static _Atomic uint64_t set_back_ms;
+
+void host_core_set_clock_back(uint64_t ms)
+{
+    set_back_ms = ms;
+}
+
 static uint64_t wall_ms(void)
 {
     struct timespec now;
     if (clock_gettime(CLOCK_REALTIME, &now) != 0 || now.tv_sec < 0) return 0;
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    const uint64_t ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    const uint64_t back_ms = set_back_ms;
+    return ms > back_ms ? ms - back_ms : 0;
 }
 
 /* Reads the monotonic clock and the wall clock together. The function retries if the thread was delayed between the

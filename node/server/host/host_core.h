@@ -50,6 +50,9 @@ int host_core_init(struct host_core *host, uint8_t id, struct config *config,
                    struct host_shared *shared);
 int host_core_open_mailbox(struct host_core *host);
 
+/* From now on, the wall clock of all cores is @ms behind that of the machine. */
+void host_core_set_clock_back(uint64_t ms);
+
 /* The rest runs on the core's thread. After an error, @message and *@exit_code say why the node cannot start. */
 enum err host_core_open_disk(struct host_core *host, char *message, int *exit_code);
 /* Creates and starts the core, or a new one after a failed attempt. @shard is NULL for core 0. */

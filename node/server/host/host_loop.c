@@ -24,6 +24,7 @@
 #include "node/server/host/host_reload.h"
 #include "node/server/host/host_shards.h"
 #include "node/server/host/host_signal.h"
+#include "node/server/host/host_sync.h"
 #include "node/server/host/host_thread.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -43,6 +44,7 @@ struct host {
     struct host_io_threads io_threads;
     struct host_http http;
     struct host_reload reload;
+    struct host_sync sync;
     struct host_work log_rotation;
     uv_timer_t log_timer, unblock_timer;
     uv_signal_t signals[3];
@@ -127,11 +129,13 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
         host_shared_publish_limits(&host->shared, host->config);
         host_shards_tick(&host->shards);
     }
-    if (host->is_shutdown_requested) begin_stop(host);
+    struct host_redis *redis = host->options->redis;
+    if (redis != NULL && host_redis_turn(redis, host->is_shutdown_requested && !host->is_stopping))
+        begin_stop(host);
+    host_sync_turn(&host->sync, &first->net);
     if (host->is_stopping && core_drained(first->core)) host_shards_stop(&host->shards);
     host_http_turn(&host->http);
     if (!host->is_ready_logged) say_ready(host);
-    if (host->options->redis != NULL) host_redis_turn(host->options->redis, now_ms);
 }
 
 static void net_shard_start(void *context, const struct net_shard *shard)
@@ -161,14 +165,21 @@ static enum net_shard_state net_shard_state(void *context, uint8_t id)
 static bool net_save(void *context, char *message)
 {
     const struct host *host = context;
-    return host_redis_data_save(&host->options->redis->data, message) == OK;
+    return host_redis_keep(host->options->redis, message) == OK;
 }
 
-static void net_shutdown(void *context, void *connection, bool is_nosave)
+static enum err net_export_read(void *context, uint64_t id, uint8_t options, uint64_t *ticket,
+                                struct slice *bytes, char *message)
+{
+    struct host *host = context;
+    return host_sync_read(&host->sync, &host->first.net, id, options, ticket, bytes, message);
+}
+
+static void net_shutdown(void *context, void *connection, enum net_shutdown how)
 {
     struct host *host = context;
     host->is_shutdown_requested = true;
-    host->options->redis->is_nosave = is_nosave;
+    host->options->redis->stop = how;
     if (connection != NULL) host_connection_hold(connection);
 }
 
@@ -191,7 +202,12 @@ static void on_stop(uv_signal_t *handle, int number)
         return;
     }
     host->is_signaled = true;
-    begin_stop(host);
+    if (host->options->redis == NULL) {
+        begin_stop(host);
+        return;
+    }
+    host->is_shutdown_requested = true; /* It saves first. */
+    host_redis_signal(host->options->redis, number);
 }
 
 static void on_reload(uv_signal_t *handle, int number)
@@ -373,6 +389,7 @@ static int start(struct host *host, char *message)
     if (config->batch_sockets) host_batch_open(&host->first.net.batch);
     if (host_core_open_disk(&host->first, message, &code) != OK) return code;
     host_exits_open(&host->first.disk.disk);
+    host_helper_clean(config);
     err = host_shards_open(&host->shards, &host->first, message);
     if (err != OK) return err == ERR_IO ? EXIT_DISK : EXIT_BAD_DATA;
     err = start_core(host, message, &code);
@@ -380,7 +397,7 @@ static int start(struct host *host, char *message)
     if (err != OK) return code;
     err = host_auth_start(host->first.core, &host->first.disk.disk, message);
     if (err == OK && host->options->redis != NULL)
-        err = host_redis_start(host->options->redis, host->first.core, message);
+        err = host_redis_start(host->options->redis, &host->first.net, host->first.core, message);
     return err == OK ? 0 : err == ERR_IO ? EXIT_DISK : EXIT_BAD_CONFIG;
 }
 
@@ -454,6 +471,8 @@ static void serve(struct host *host)
 static void stop(struct host *host)
 {
     const bool is_removed = core_removed(host->first.core);
+    host_sync_close(&host->sync);
+    if (host->options->redis != NULL) host_redis_close(host->options->redis);
     host_certs_stop(&host->first.certs);
     host_http_close(&host->http); /* Its password checks use the core. */
     host_core_stop(&host->first);
@@ -504,6 +523,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     host->first.net.net.shard_delete = net_shard_delete;
     host->first.net.net.shard_stop = net_shard_stop;
     host->first.net.net.shard_state = net_shard_state;
+    host->first.net.net.export_read = net_export_read;
     host->first.net.net.save = options->redis != NULL ? net_save : NULL;
     host->first.net.net.shutdown = options->redis != NULL ? net_shutdown : NULL;
     host_http_init(&host->http, &host->first.loop);

@@ -1,14 +1,18 @@
 #include "node/server/host/host_redis.h"
 
+#include <errno.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/config/version.h"
+#include "node/metadata/bootstrap/identity.h"
 #include "node/runtime/context.h"
 #include "node/server/core.h"
 #include "node/server/host/host_auth.h"
+#include "node/server/host/host_disk.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_redis_conf.h"
@@ -91,6 +95,52 @@ static void log_ignored(struct slice names)
     }
 }
 
+/* Call when the data is permanent. */
+static enum err adopt_files(struct host_redis *redis, char *message)
+{
+    struct saves *saves = &redis->save.saves;
+    bool is_current = false, is_removed = false;
+    if (redis->is_adopted) return OK;
+    if (!host_redis_files_adopt(&redis->conf, redis->load, redis->had_data, &is_current,
+                                &is_removed)) {
+        return err_say(ERR_IO, message, "dir: cannot write to " HOST_REDIS_DATA_ROOT ": %s",
+                       strerror(errno));
+    }
+    redis->is_adopted = true;
+    saves->lacks_earlier_writes = !is_current;
+    /* Jobs may copy the file without saving first. */
+    const bool is_outdated = is_removed || (redis->load == HOST_REDIS_LOAD_AOF &&
+                                            host_redis_files_has_known(&redis->conf));
+    if (is_outdated && redis->conf.config->encryption_key_file[0] == 0)
+        (void)saves_request(saves, SAVES_AUTOMATIC);
+    return OK;
+}
+
+/* Loads Redis' files if Redis would, and the data does not include them. */
+static enum err prepare_data(struct host_redis *redis, struct host_options *options, char *message)
+{
+    const struct redis_conf *conf = &redis->conf;
+    struct identity identity;
+    const char *existing = host_redis_data_existing(&redis->data, conf->config);
+    redis->had_data = existing != NULL;
+    if (existing != NULL) host_redis_owner_restrict(existing);
+    /* Without the right key, the node reports that. Nothing may replace the data instead. */
+    const bool is_usable = existing == NULL ||
+                           host_disk_peek_identity(existing, conf->config->encryption_key_file,
+                                                   &identity);
+    enum err err = is_usable ? host_redis_files_choose(conf, redis->had_data, &redis->load, message)
+                             : OK;
+    if (err == OK)
+        err = host_redis_data_copy(&redis->data, redis->load == HOST_REDIS_LOAD_NOTHING, message);
+    if (err != OK || redis->load == HOST_REDIS_LOAD_NOTHING) return err;
+
+    err = host_redis_load_run(options, conf, &redis->data, redis->load, message);
+    if (err != OK || redis->data.is_temporary) return err;
+    redis->data.is_unused = false;
+    /* If the start fails later, the next one must not load the files again. */
+    return adopt_files(redis, message);
+}
+
 int host_redis_run(int argc, char **argv)
 {
     static struct config config;
@@ -98,6 +148,7 @@ int host_redis_run(int argc, char **argv)
     static struct host_options options = {.redis = &redis};
     char message[HOST_OPTIONS_MESSAGE_SIZE] = "";
     if (argc > 1 && print_information(argv[1])) return 0;
+    redis.save.format = strstr(argv[0], "valkey-server") != NULL ? "valkey" : "redis";
     options.argc = argc;
     options.argv = host_auth_mask_secrets(argc, argv);
 
@@ -106,13 +157,13 @@ int host_redis_run(int argc, char **argv)
     if (err == OK) err = set_up_process(&redis, message);
     if (err == OK) err = host_redis_owner_adopt(&config, message);
     if (err == OK) err = host_redis_data_open(&redis.data, &redis.conf, message);
+    if (err == OK) err = prepare_data(&redis, &options, message);
     if (err != OK) {
         host_log_refusal(message);
         host_redis_fail(&redis, message);
         return EXIT_BAD_CONFIG;
     }
 
-    host_redis_owner_restrict(config.data);
     host_log_printf(1, "redis_data", "FlashKV " KV_VERSION " as redis-server, pid=%d: %s %s",
                     (int)getpid(),
                     redis.data.is_temporary ? "persistence is off, so stopping deletes"
@@ -138,14 +189,42 @@ static void report_options(const struct host_redis *redis, struct core *core)
     if (redis->data.is_temporary) core_report_option(core, "appendonly", "no");
 }
 
-enum err host_redis_start(struct host_redis *redis, struct core *core, char *message)
+enum err host_redis_keep(struct host_redis *redis, char *message)
 {
+    if (!redis->data.is_temporary || (redis->data.is_kept && redis->is_adopted)) return OK;
+    const enum err err = host_redis_data_keep(&redis->data, message);
+    return err == OK ? adopt_files(redis, message) : err;
+}
+
+/* A start on a full disk must succeed, so that clients can delete keys. The next start or save repeats these steps. */
+static void record_start(struct host_redis *redis)
+{
+    char message[ERR_MESSAGE_SIZE];
+    if (host_redis_data_keep(&redis->data, message) != OK) host_log_line(2, "redis_data", message);
+    if (adopt_files(redis, message) == OK) return;
+    redis->save.saves.lacks_earlier_writes = true;
+    host_log_line(2, "redis_data", message);
+}
+
+enum err host_redis_start(struct host_redis *redis, struct host_net *net, struct core *core,
+                          char *message)
+{
+    struct host_redis_save *save = &redis->save;
+    save->net = net;
+    if (redis->loader != NULL) return OK;
     if (peers_others(core->peers) > 0) {
         return err_say(
             ERR_INVALID, message,
             "data: it belongs to a member of a cluster: start kvnode under its own name");
     }
-    if (redis->conf.appendonly && host_redis_data_save(&redis->data, message) != OK) return ERR_IO;
+    save->conf = &redis->conf;
+    save->file_mode = redis->daemon.file_mode;
+    save->is_temporary = redis->data.is_temporary;
+    save->attempt_ms = core->started_ms;
+    save->saves.saved_s = core->started_wall_ms / 1000;
+    net->net.saves = &save->saves;
+    host_redis_files_clean();
+    if (!redis->data.is_temporary) record_start(redis);
     redis->data.is_unused = false;
     core_reset_options(core, &redis->budget);
     report_options(redis, core);
@@ -157,37 +236,52 @@ enum err host_redis_start(struct host_redis *redis, struct core *core, char *mes
 void host_redis_ready(struct host_redis *redis)
 {
     const struct config *config = redis->conf.config;
+    if (redis->loader != NULL) return;
     if (config->client.port != 0) host_log_always("ready", READY "tcp");
     if (config->unix_socket[0] != 0) host_log_always("ready", READY "unix");
     if (config->tls_client.port != 0) host_log_always("ready", READY "tls");
     host_daemon_ready(&redis->daemon);
 }
 
-static void save_or_warn(const struct host_redis *redis)
+void host_redis_signal(struct host_redis *redis, int number)
 {
-    char message[ERR_MESSAGE_SIZE];
-    if (host_redis_data_save(&redis->data, message) != OK) host_log_line(2, "redis_data", message);
+    if (number == SIGINT ? redis->conf.saves_on_sigint : redis->conf.saves_on_sigterm)
+        redis->stop = NET_SHUTDOWN_SAVE;
 }
 
-/* One save is enough, because it includes later writes. */
-void host_redis_turn(struct host_redis *redis, uint64_t now_ms)
+bool host_redis_turn(struct host_redis *redis, bool wants_stop)
 {
-    if (redis->conf.save_after_s == 0 || redis->is_past_save_point) return;
-    if (redis->first_turn_ms == 0) redis->first_turn_ms = now_ms;
-    if ((now_ms - redis->first_turn_ms) / 1000 < redis->conf.save_after_s) return;
-    redis->is_past_save_point = true;
-    save_or_warn(redis);
+    if (redis->loader != NULL)
+        return wants_stop || host_redis_load_turn(redis->loader, redis->save.net);
+    host_redis_save_turn(&redis->save);
+    return wants_stop && host_redis_save_before_stop(&redis->save, redis->stop);
+}
+
+void host_redis_close(struct host_redis *redis)
+{
+    if (redis->loader != NULL) {
+        host_helper_close(&redis->loader->helper);
+    } else {
+        redis->is_file_current = host_redis_save_close(&redis->save);
+    }
 }
 
 void host_redis_stop(struct host_redis *redis)
 {
-    if (!redis->data.is_temporary && !redis->is_nosave) save_or_warn(redis);
+    char message[ERR_MESSAGE_SIZE];
+    if (redis->loader != NULL) return;
+    if (!redis->data.is_temporary && host_redis_data_keep(&redis->data, message) != OK)
+        host_log_line(2, "redis_data", message);
+    /* If this fails, the next run saves once more. */
+    if (redis->is_adopted && redis->is_file_current)
+        (void)host_redis_files_mark_current(&redis->conf);
     host_redis_data_close(&redis->data);
     host_daemon_stop(&redis->daemon);
 }
 
 void host_redis_fail(struct host_redis *redis, const char *message)
 {
+    if (redis->loader != NULL) host_redis_load_fail(redis->loader, message);
     host_daemon_fail(&redis->daemon, message);
     host_redis_data_close(&redis->data);
 }

@@ -5,7 +5,8 @@
 
 #include "node/engine/memory/budget.h"
 #include "node/server/host/host_daemon.h"
-#include "node/server/host/host_redis_data.h"
+#include "node/server/host/host_redis_load.h"
+#include "node/server/host/host_redis_save.h"
 
 struct core;
 
@@ -14,9 +15,13 @@ struct host_redis {
     struct budget budget;
     struct host_daemon daemon;
     struct host_redis_data data;
-    uint64_t first_turn_ms;
-    bool is_past_save_point;
-    bool is_nosave; /* A client has sent SHUTDOWN NOSAVE. */
+    struct host_redis_save save;
+    struct host_redis_loader *loader; /* Set only in the child process that loads Redis' files. */
+    enum host_redis_load load;        /* What this start has loaded. */
+    bool had_data;                    /* There was kept data before that. */
+    bool is_adopted;                  /* host_redis_files_adopt() has succeeded. */
+    bool is_file_current;             /* At the stop, the RDB file has all writes. */
+    enum net_shutdown stop;           /* As SHUTDOWN or the signal requests. */
 };
 
 bool host_redis_wanted(const char *program);
@@ -24,10 +29,17 @@ bool host_redis_wanted(const char *program);
 int host_redis_run(int argc, char **argv);
 
 /* The core has started, and serves no client yet. Errors have a @message. */
-enum err host_redis_start(struct host_redis *redis, struct core *core, char *message);
+enum err host_redis_start(struct host_redis *redis, struct host_net *net, struct core *core,
+                          char *message);
 void host_redis_ready(struct host_redis *redis);
-void host_redis_turn(struct host_redis *redis, uint64_t now_ms);
-/* After a clean stop. */
+/* Implements net.save. */
+enum err host_redis_keep(struct host_redis *redis, char *message);
+/* The node has received the signal @number, and is to stop. */
+void host_redis_signal(struct host_redis *redis, int number);
+/* After each core_turn(). Returns true when the node can begin to stop. */
+bool host_redis_turn(struct host_redis *redis, bool wants_stop);
+/* At a clean stop: before the core is destroyed, and after the data directory is closed. */
+void host_redis_close(struct host_redis *redis);
 void host_redis_stop(struct host_redis *redis);
 /* After a failed start, instead. */
 void host_redis_fail(struct host_redis *redis, const char *message);

@@ -3,6 +3,7 @@
 
 #include "node/server/host/host_auth.h"
 #include "node/server/host/host_crash.h"
+#include "node/server/host/host_helper.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_options.h"
@@ -44,6 +45,8 @@ static int run_rescue(int argc, char **argv)
 
 int main(int argc, char **argv)
 {
+    if (argc > 0 && strcmp(argv[0], HELPER_NAME) == 0) return helper_main(argc, argv);
+    host_helper_locate();
     const bool is_redis_server = argc > 0 && host_redis_wanted(argv[0]);
     if (!is_redis_server && host_rescue_wanted(argc, argv)) return run_rescue(argc, argv);
     const int code = is_redis_server ? host_redis_run(argc, argv) : run_node(argc, argv);

@@ -1,0 +1,19 @@
+/* helper_main.h - the program that kvnode is as its own helper process (host_helper.h). It is an application of kvctl's
+ * code, client/helper/helper_main.c, which is linked into kvnode. Its command lines:
+ *
+ *     sync FORM                writes an RDB file to standard output, and records a backup
+ *     functions FORM           the same with only the function libraries, which is no backup
+ *     save FILE FORMAT         writes and fsyncs FILE; FORMAT is as for kvctl export
+ *     load FILE                imports an RDB file
+ *     replay DIRECTORY FILE    imports Redis' append-only file FILE, whose parts may be in DIRECTORY
+ *
+ * FORM is `unsized`, or `sized` to put "$SIZE\r\n" in front. It exits with 0 only if it has copied everything. */
+#ifndef KV_SERVER_HOST_HELPER_MAIN_H
+#define KV_SERVER_HOST_HELPER_MAIN_H
+
+#define HELPER_NAME "kvnode-helper" /* Its argv[0]. */
+#define HELPER_BROKER_FILE 3        /* The socket that takes its connections. */
+
+int helper_main(int argc, char **argv);
+
+#endif

@@ -1,0 +1,163 @@
+#include "node/server/host/host_redis_load.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "node/engine/shard.h"
+#include "node/runtime/context.h"
+#include "node/server/host/host_core.h"
+#include "node/server/host/host_log.h"
+#include "node/server/host/host_loop.h"
+#include "node/server/host/host_redis.h"
+#include "node/server/host/host_signal.h"
+#include "node/server/host/host_tree.h"
+#include "storage/base/check.h"
+
+#define SET_BACK_MS (UINT64_C(20) * 365 * 24 * 3600 * 1000)
+#define CLOCK_ERROR_MS 1000u
+/* The child's report of success. A node that a signal has stopped exits with 0, too. */
+#define COMPLETE "\n"
+
+/* ---- the child process ---------------------------------------------------------------------------------- */
+
+void host_redis_load_fail(const struct host_redis_loader *loader, const char *message)
+{
+    (void)dprintf(loader->report, "%s", message);
+    _exit(EXIT_BAD_CONFIG);
+}
+
+bool host_redis_load_turn(struct host_redis_loader *loader, struct host_net *net)
+{
+    char reason[64];
+    const struct redis_conf *conf = loader->conf;
+    struct core *core = net->core;
+    if (!loader->is_started) {
+        const char *const rdb[] = {"load", conf->dbfilename, NULL};
+        const char *const aof[] = {"replay", conf->appenddirname, conf->appendfilename, NULL};
+        if (!core_serving(core, reason)) return false;
+        loader->is_started = true;
+        (void)host_helper_start(&loader->helper, net,
+                                loader->load == HOST_REDIS_LOAD_RDB ? rdb : aof, -1);
+    }
+    if (loader->helper.pid != 0) return false;
+    if (!loader->helper.has_succeeded) host_redis_load_fail(loader, loader->helper.message);
+
+    /* The server's first client must find the clock right, and the expired keys gone. */
+    host_core_set_clock_back(0);
+    if (core->shard->now.wall_ms + CLOCK_ERROR_MS < (uint64_t)time(NULL) * 1000) return false;
+    if (loader->report >= 0 && dprintf(loader->report, COMPLETE) > 0) loader->report = -1;
+    return true;
+}
+
+/* The node serves only its helper. */
+static void isolate(struct config *config, const char *path)
+{
+    const struct config_address off = {0};
+    (void)snprintf(config->data, sizeof config->data, "%s", path);
+    config->client = config->cluster_client = config->http = off;
+    config->tls_client = config->tls_cluster_client = config->tls_http = off;
+    config->renames = (struct slice){0};
+    config->unix_socket[0] = config->audit[0] = 0;
+    if (config->log_level == CONFIG_INFO) config->log_level = CONFIG_WARN;
+    host_log_level((int)config->log_level);
+}
+
+static _Noreturn void run_child(struct host_options *options, struct host_redis_loader *loader,
+                                const char *path, pid_t parent)
+{
+    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() != parent) _exit(EXIT_BAD_CONFIG);
+    host_signal_begin();
+    options->redis->loader = loader;
+    isolate(loader->conf->config, path);
+    if (loader->load == HOST_REDIS_LOAD_AOF) host_core_set_clock_back(SET_BACK_MS);
+    _exit(host_loop_run(options, loader->conf->config));
+}
+
+/* ---- the server ----------------------------------------------------------------------------------------- */
+
+/* Returns whether the directory is complete. Otherwise there is a @reason. */
+static bool wait_for_child(pid_t child, int report, char reason[ERR_MESSAGE_SIZE])
+{
+    int status = 0;
+    const ssize_t size = TEMP_FAILURE_RETRY(read(report, reason, ERR_MESSAGE_SIZE - 1));
+    reason[size > 0 ? size : 0] = 0;
+    const bool has_exited = TEMP_FAILURE_RETRY(waitpid(child, &status, 0)) == child && status == 0;
+    const bool is_complete = strcmp(reason, COMPLETE) == 0;
+    if (is_complete && has_exited) return true;
+    if (is_complete || size <= 0)
+        (void)err_say(ERR_IO, reason, "the loading process has ended early: see the log above");
+    return false;
+}
+
+static bool build(struct host_options *options, struct host_redis_loader *loader, const char *path,
+                  char reason[ERR_MESSAGE_SIZE])
+{
+    int ends[2];
+    const pid_t self = getpid();
+    if (!host_tree_remove(path) || pipe2(ends, O_CLOEXEC) != 0) {
+        (void)err_say(ERR_IO, reason, "cannot prepare %.300s: %s", path, strerror(errno));
+        return false;
+    }
+    loader->report = ends[1];
+    (void)signal(SIGCHLD, SIG_DFL); /* If the parent ignores it, the exit code is lost. */
+    host_signal_end();
+    const pid_t child = fork();
+    if (child == 0) run_child(options, loader, path, self);
+    if (child < 0) (void)err_say(ERR_IO, reason, "fork: %s", strerror(errno));
+    host_signal_begin();
+
+    (void)close(ends[1]);
+    const bool ok = child > 0 && wait_for_child(child, ends[0], reason);
+    (void)close(ends[0]);
+    return ok;
+}
+
+/* After a crash between the two steps there is no data, so the next start loads the files again. */
+static bool install(const char *path, const char *target, const char *reason)
+{
+    char copy[CONFIG_PATH_MAX];
+    (void)snprintf(copy, sizeof copy, "%s", target);
+    const bool is_free = rmdir(target) == 0 || errno == ENOENT;
+    return (is_free || host_redis_data_set_aside(target, reason)) && rename(path, target) == 0 &&
+           host_tree_sync(dirname(copy));
+}
+
+enum err host_redis_load_run(struct host_options *options, const struct redis_conf *conf,
+                             const struct host_redis_data *data, enum host_redis_load load,
+                             char *message)
+{
+    char target[CONFIG_PATH_MAX], path[CONFIG_PATH_MAX + 16];
+    char reason[ERR_MESSAGE_SIZE];
+    struct host_redis_loader loader = {.conf = conf, .load = load};
+    const char *name = load == HOST_REDIS_LOAD_RDB ? conf->dbfilename : "the append-only file";
+    (void)snprintf(target, sizeof target, "%s", conf->config->data);
+    for (size_t size = strlen(target); size > 1 && target[size - 1] == '/';) target[--size] = 0;
+    /* Every start deletes what a crash has left in an instance's temporary directory. */
+    (void)snprintf(path, sizeof path, "%s%s", data->is_open ? data->instance : target,
+                   data->is_open ? "/" HOST_REDIS_DATA_TEMPORARY : ".loading");
+
+    host_log_printf(1, "rdb_loaded", "loading %s", name);
+    bool ok = build(options, &loader, path, reason);
+    if (ok && !data->is_temporary) {
+        (void)snprintf(reason, sizeof reason, "%s was loaded in its place", name);
+        ok = install(path, target, reason);
+        if (!ok)
+            (void)err_say(ERR_IO, reason, "cannot replace %.200s: %s", target, strerror(errno));
+    }
+    if (ok) {
+        host_log_printf(1, "rdb_loaded", "DB loaded from disk: %s", name);
+        return OK;
+    }
+    (void)host_tree_remove(path); /* The next start tries again. */
+    return err_say(ERR_INVALID, message,
+                   "cannot load %.60s, and no data was changed: %.300s; to start without it, move "
+                   "it away or give --ignore-redis-files yes",
+                   name, reason);
+}

@@ -1,0 +1,50 @@
+/* host_redis_record.h - remembers which RDB file in `dir` the data already includes, so that any other one is loaded.
+ *
+ * A file is known by its content, because copying a volume changes inodes and times. All servers with one dbfilename
+ * share the record, as they share the file. It is in flashkv-data/DBFILENAME@dump/temporary. Release 0.5 deletes that
+ * path whenever it starts, so data without a record has been served by a release that neither loads nor updates the
+ * file, and that file is never loaded over it.
+ *
+ * A user may also put the known file back, to undo later writes. That changes the file's modification time, but not
+ * that of the record, which is set to the same. A copy of the volume changes both or neither. */
+#ifndef KV_SERVER_HOST_HOST_REDIS_RECORD_H
+#define KV_SERVER_HOST_HOST_REDIS_RECORD_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define HOST_REDIS_RECORD_SUFFIX "@dump"
+
+enum host_redis_origin {
+    HOST_REDIS_FOREIGN, /* The record does not have it. */
+    HOST_REDIS_WRITTEN, /* By a server in this directory; the next save overwrites it. */
+    HOST_REDIS_LOADED, /* Or superseded by what was loaded. This and the next are set aside instead. */
+    HOST_REDIS_IGNORED, /* It is not loaded, even if it is put back. */
+};
+
+struct host_redis_file {
+    uint64_t size; /* 0: there is no such file. */
+    uint64_t hash;
+    uint64_t modified_ns;
+    uint64_t origin; /* enum host_redis_origin */
+};
+
+struct host_redis_record {
+    /* The second is set while a save replaces the file, so that both versions are known after a crash. */
+    struct host_redis_file files[2];
+    uint64_t is_current;  /* The server has stopped cleanly, and the file has all its writes. */
+    uint64_t ignores_aof; /* An outdated append-only file could not be moved. */
+    /* Not stored. */
+    bool exists, is_copied;
+};
+
+/* Functions that return false leave the cause in errno. A missing or empty file has the size 0. */
+bool host_redis_record_identify(const char *path, struct host_redis_file *file);
+/* A missing or corrupt record is empty. */
+void host_redis_record_read(const char *dbfilename, struct host_redis_record *record);
+enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
+                                                const struct host_redis_file *file);
+/* Replaces the record atomically and durably. The caller holds host_redis_data_lock(). */
+bool host_redis_record_write(const char *dbfilename, const struct host_redis_record *record);
+
+#endif

@@ -1,0 +1,234 @@
+#include "node/server/host/host_redis_save.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "node/config/redis_parameters.h"
+#include "node/engine/cluster_options.h"
+#include "node/engine/shard.h"
+#include "node/monitoring/save_status.h"
+#include "node/runtime/context.h"
+#include "node/server/commands/cmd_pause.h"
+#include "node/server/host/host_log.h"
+#include "node/server/host/host_redis_files.h"
+
+#define CHECK_MS 250u
+#define RETRY_MS 30000u /* After a failure. Each attempt copies the data, unlike in Redis. */
+/* Commands that were in progress when the writes were paused may end during the first. */
+#define STOP_SAVES_MAX 2u
+
+static bool is_encrypted(const struct host_redis_save *save)
+{
+    return save->conf->config->encryption_key_file[0] != 0;
+}
+
+static uint64_t change_count(const struct host_redis_save *save)
+{
+    return save_status_get(save->net->core).change_count;
+}
+
+/* Gives pairs of seconds and changes, with a zero byte. CONFIG SET may have changed them. */
+static struct buf save_points(const struct host_redis_save *save)
+{
+    struct buf points = {0};
+    const struct core *core = save->net->core;
+    if (!save->is_temporary)
+        redis_parameters_get(core->config, &core->options->reported, slice_text("save"), &points);
+    buf_u8(&points, 0);
+    return points;
+}
+
+static bool has_save_points(const struct host_redis_save *save)
+{
+    struct buf points = save_points(save);
+    const bool has_any = points.size > 1;
+    buf_close(&points);
+    return has_any;
+}
+
+/* ---- on the thread -------------------------------------------------------------------------------------- */
+
+static void discard(void *context)
+{
+    char path[CONFIG_PATH_MAX];
+    const struct host_redis_save *save = context;
+    host_redis_files_temporary(save->conf, path);
+    (void)unlink(path); /* The next start deletes what remains. */
+}
+
+static void publish(void *context)
+{
+    struct host_redis_save *save = context;
+    if (host_redis_files_publish(save->conf, save->file_mode)) return;
+    (void)err_say(ERR_IO, save->error, "cannot replace %s in dir: %s", save->conf->dbfilename,
+                  strerror(errno));
+    discard(save);
+}
+
+static void retire(void *context)
+{
+    const struct host_redis_save *save = context;
+    if (host_redis_files_retire(save->conf)) return;
+    host_log_printf(2, "rdb_failed", "%s is outdated, and cannot be renamed: %s",
+                    save->conf->dbfilename, strerror(errno));
+}
+
+/* ---- one save ------------------------------------------------------------------------------------------- */
+
+static void on_finished(void *context)
+{
+    struct host_redis_save *save = context;
+    save->stage = HOST_REDIS_SAVE_FINISHED;
+}
+
+static void finish(struct host_redis_save *save, void (*run)(void *context))
+{
+    save->stage = HOST_REDIS_SAVE_FINISHING;
+    save->work = (struct host_work){
+        .name = "RDB file", .run = run, .done = on_finished, .context = save};
+    if (host_work_start(&save->work, save->net->loop)) return;
+    run(save);
+    on_finished(save);
+}
+
+static void begin(struct host_redis_save *save)
+{
+    char path[CONFIG_PATH_MAX];
+    struct saves *saves = &save->saves;
+    saves->running = saves->requested;
+    saves->requested = SAVES_NONE;
+    saves->begun_count++;
+    saves->begun_ms = save->net->core->now_ms;
+    save->effect_count = save->net->core->shard->effect_count;
+    save->error[0] = 0;
+    save->stage = HOST_REDIS_SAVE_WRITING;
+    host_redis_files_temporary(save->conf, path);
+    const char *const arguments[] = {"save", path, save->format, NULL};
+    (void)host_helper_start(&save->helper, save->net, arguments, -1); /* See has_succeeded. */
+}
+
+static void report(struct host_redis_save *save)
+{
+    struct saves *saves = &save->saves;
+    const struct core *core = save->net->core;
+    memcpy(saves->error, save->error, sizeof saves->error);
+    saves->ended_number = saves->begun_count;
+    saves->duration_ms = core->now_ms - saves->begun_ms;
+    if (save->error[0] != 0) {
+        host_log_printf(3, "rdb_failed", "cannot save %s: %s", save->conf->dbfilename, save->error);
+        return;
+    }
+    saves->success_count++;
+    saves->saved_s = core->wall_ms / 1000;
+    saves->saved_effect_count = save->effect_count;
+    saves->lacks_earlier_writes = false;
+    host_log_printf(1, "rdb_saved", "DB saved on disk: %s", save->conf->dbfilename);
+}
+
+static void end(struct host_redis_save *save)
+{
+    struct saves *saves = &save->saves;
+    struct core *core = save->net->core;
+    /* Clients learn the end of BGSAVE from a change of LASTSAVE. A superseded save must not cause one. */
+    if (saves->running == SAVES_BACKGROUND && core->wall_ms / 1000 == saves->saved_s) return;
+    if (saves->running != SAVES_NONE && saves->requested <= saves->running) report(save);
+    saves->running = SAVES_NONE;
+    save->stage = HOST_REDIS_SAVE_IDLE;
+    save->attempt_ms = core->now_ms;
+    core->more = true;
+}
+
+static bool is_due(const struct host_redis_save *save)
+{
+    const uint64_t elapsed_ms = save->net->core->now_ms - save->attempt_ms;
+    const uint64_t count = change_count(save);
+    if (count == 0 || (save->saves.error[0] != 0 && elapsed_ms < RETRY_MS)) return false;
+
+    struct buf points = save_points(save);
+    bool is_reached = false;
+    for (const char *at = (const char *)points.data; *at != 0 && !is_reached;) {
+        char *rest = NULL;
+        const uint64_t seconds = strtoull(at, &rest, 10);
+        const uint64_t changes = strtoull(rest, &rest, 10);
+        if (rest == at) break;
+        is_reached = elapsed_ms / 1000 >= seconds && count >= changes;
+        at = rest;
+    }
+    buf_close(&points);
+    return is_reached;
+}
+
+static void check_save_points(struct host_redis_save *save)
+{
+    const struct core *core = save->net->core;
+    if (core->now_ms < save->check_ms || core->stage != CORE_RUNNING) return;
+    save->check_ms = core->now_ms + CHECK_MS;
+    if (!is_due(save)) return;
+    if (is_encrypted(save)) {
+        finish(save, retire);
+    } else {
+        (void)saves_request(&save->saves, SAVES_AUTOMATIC); /* Nobody waits for it. */
+    }
+}
+
+void host_redis_save_turn(struct host_redis_save *save)
+{
+    const struct saves *saves = &save->saves;
+    if (save->stage == HOST_REDIS_SAVE_FINISHED) end(save);
+    if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested == SAVES_NONE)
+        check_save_points(save);
+    if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested != SAVES_NONE &&
+        save->net->core->stage == CORE_RUNNING && !save->helper.is_running)
+        begin(save);
+    if (save->stage == HOST_REDIS_SAVE_WRITING && saves->requested > saves->running) {
+        host_helper_cancel(&save->helper);
+        save->stage = HOST_REDIS_SAVE_CANCELLED;
+    }
+    if ((save->stage != HOST_REDIS_SAVE_WRITING && save->stage != HOST_REDIS_SAVE_CANCELLED) ||
+        save->helper.pid != 0)
+        return;
+    const bool is_written = save->stage == HOST_REDIS_SAVE_WRITING && save->helper.has_succeeded;
+    if (!is_written) memcpy(save->error, save->helper.message, sizeof save->error);
+    finish(save, is_written ? publish : discard);
+}
+
+/* ---- stopping ------------------------------------------------------------------------------------------- */
+
+static bool needs_last_save(const struct host_redis_save *save, enum net_shutdown how)
+{
+    const bool has_failed = save->stop_count > 0 && save->saves.error[0] != 0;
+    if (has_failed || save->stop_count == STOP_SAVES_MAX) return false;
+    if (how != NET_SHUTDOWN_SAVE && (save->is_temporary || is_encrypted(save))) return false;
+    /* With only `appendonly yes`, Redis writes no file. But one that exists must not stay outdated. */
+    if (host_redis_files_has_known(save->conf)) return change_count(save) > 0;
+    return how == NET_SHUTDOWN_SAVE || has_save_points(save);
+}
+
+bool host_redis_save_before_stop(struct host_redis_save *save, enum net_shutdown how)
+{
+    struct core *core = save->net->core;
+    /* A thread must not publish a file after the node has released its locks. */
+    if (save->stage == HOST_REDIS_SAVE_FINISHING) return false;
+    if (how == NET_SHUTDOWN_NOSAVE || core->stage != CORE_RUNNING) return true;
+    cmd_pause_writes(core);
+    if (save->stage != HOST_REDIS_SAVE_IDLE || save->saves.requested != SAVES_NONE) return false;
+    if (needs_last_save(save, how)) {
+        save->stop_count++;
+        (void)saves_request(&save->saves, SAVES_AUTOMATIC); /* The stage shows its end. */
+        host_redis_save_turn(save);
+        return false;
+    }
+    const bool is_refreshed = save->stop_count > 0 && save->saves.error[0] == 0;
+    if (!is_refreshed && !save->is_temporary && change_count(save) > 0) retire(save);
+    cmd_pause_close_clients(core);
+    return true;
+}
+
+bool host_redis_save_close(struct host_redis_save *save)
+{
+    host_helper_close(&save->helper);
+    if (save->stage == HOST_REDIS_SAVE_WRITING || save->stage == HOST_REDIS_SAVE_CANCELLED)
+        discard(save);
+    return change_count(save) == 0;
+}

@@ -1,0 +1,363 @@
+#!/usr/bin/env python3
+"""Redis' files in redis-server mode: saving the RDB file, and loading it or an append-only file at startup."""
+
+import os
+import pathlib
+import shutil
+import signal
+import time
+
+import harness
+from certs import Certs
+from harness import Client, Lost, Mount, ReplyError, free_port, wait_until
+from redis_files import FilesCase, content, fill, helper_of, is_alive, persistence
+from redis_mode import Server, UnixClient
+
+NO_SAVE = ("--save", "")
+ONLY_AOF = (*NO_SAVE, "--appendonly", "yes")
+
+
+class Saving(FilesCase):
+    def test_redis_loads_what_save_has_written(self):
+        server = self.start("--dbfilename", "other.rdb")
+        fill(server)
+        self.assertGreater(int(persistence(server)["rdb_changes_since_last_save"]), 5)
+        with Client(server.port, 60) as client:
+            self.assertEqual(client.pipeline([("SET", "last", 1), ("SAVE",)]), ["OK", "OK"])
+        fields = persistence(server)
+        self.assertEqual([fields[f"rdb_{name}"] for name in ("changes_since_last_save", "saves", "last_bgsave_status")],
+                         ["0", "1", "ok"])
+        self.assertEqual(int(fields["rdb_last_save_time"]), server.call("LASTSAVE"))
+        self.assertEqual(self.saved("other.rdb"), content(server))
+        self.assertEqual(sorted(os.listdir(self.dir)), ["flashkv-data", "other.rdb"])
+        umask = os.umask(0)
+        os.umask(umask)
+        self.assertEqual((self.dir / "other.rdb").stat().st_mode & 0o777, 0o666 & ~umask)
+        for name in ("dir", "dbfilename"):
+            self.assertRaises(ReplyError, server.call, "CONFIG", "SET", name, "flashkv-data")
+
+    def test_bgsave_changes_lastsave_only_when_the_file_is_complete(self):
+        server = self.start()
+        for value in (b"first", b"second"):
+            server.call("SET", "key", value)
+            before = server.call("LASTSAVE")
+            with Client(server.port, 60) as client:
+                replies = client.pipeline([("BGSAVE", "SCHEDULE"), ("INFO", "persistence"), ("BGSAVE",), ("SAVE",)])
+            self.assertEqual(replies[0], "Background saving started")
+            self.assertIn(b"rdb_bgsave_in_progress:1", replies[1])
+            self.assertEqual([str(error) for error in replies[2:]], ["ERR Background save already in progress"] * 2)
+            wait_until("LASTSAVE changes", lambda before=before: server.call("LASTSAVE") != before, 60, 0.01)
+            self.assertIn(value, self.dump.read_bytes())
+            self.assertEqual(persistence(server)["rdb_bgsave_in_progress"], "0")
+
+    def test_the_file_is_a_snapshot_while_clients_write(self):
+        server = self.start()
+        with Client(server.port, 60) as writer, Client(server.port, 60) as saver:
+            writer.pipeline([("SET", f"filler{i}", "x" * 100) for i in range(5000)])
+            writer.call("MSET", "a", 1, "z", 1)
+            saver.send("SAVE")
+            for number in range(2, 100_000):
+                writer.call("MSET", "a", number, "z", number)
+                if persistence(server)["rdb_saves"] == "1":
+                    break
+            self.assertEqual(saver.read(), "OK")
+        saved = self.saved()
+        self.assertEqual(saved[0, b"a"], saved[0, b"z"])
+
+    def test_save_points_and_a_clean_stop_refresh_the_file(self):
+        server = self.start("--save", 1, 2)
+        self.assertEqual(server.call("CONFIG", "GET", "save")[1], b"1 2")
+        server.call("MSET", "a", "at a save point", "b", 1)
+        wait_until("the save point", self.dump.exists, 60)
+        server.call("SET", "a", "at the stop")
+        server.stop()
+        self.assertIn(b"at the stop", self.dump.read_bytes())
+
+        written = self.dump.stat().st_mtime_ns
+        self.start().stop()
+        server = self.start()
+        server.call("SET", "a", "not saved")
+        server.shutdown("NOSAVE")
+        self.assertEqual(self.dump.stat().st_mtime_ns, written)
+        self.start(*ONLY_AOF).shutdown()
+        self.assertIn(b"not saved", self.dump.read_bytes())
+
+    def test_the_last_file_has_every_acknowledged_write(self):
+        server = self.start()
+        with Client(server.port, 60) as client, self.assertRaises(Lost):
+            count = client.call("INCR", "count")
+            server.process.terminate()
+            for _ in range(1_000_000):
+                count = client.call("INCR", "count")
+        server.wait_exit()
+        self.assertEqual(self.saved()[0, b"count"][0], b"%d" % count)
+
+    def test_no_file_is_written_where_redis_writes_none(self):
+        for flags in (NO_SAVE, ONLY_AOF):
+            server = self.start(*flags)
+            server.call("SET", "a", 1)
+            server.stop()
+            self.assertFalse(self.dump.exists())
+        self.start(*ONLY_AOF, "--shutdown-on-sigterm", "save").stop()
+        self.assertTrue(self.dump.exists())
+
+    def test_an_encrypted_node_writes_plaintext_only_on_request(self):
+        self.place(key="from Redis")
+        server = self.start(*self.key(), "--save", 1, 1)
+        server.call("SET", "key", "a secret")
+        wait_until("the outdated file is gone", lambda: not self.dump.exists(), 60)
+        server.stop()
+        self.assertEqual([path for path in self.dir.rglob("*") if path.is_file() and b"a secret" in path.read_bytes()], [])
+        server = self.start(*self.key())
+        server.call("SAVE")
+        self.assertIn(b"a secret", self.dump.read_bytes())
+        server.call("SET", "key", "later")
+        server.stop()
+        self.assertEqual(sorted(os.listdir(self.dir)), ["dump.rdb.stale", "flashkv-data"])
+
+    def test_the_helper_needs_no_listener_password_or_permission(self):
+        certs, port = Certs("node1"), free_port()
+        files = [word for name, path in certs.for_clients("node1").items() for word in ("--" + name, path)]
+        user = ("--user", "default", "on", ">secret", "~*", "+set", "+save", "+client")
+        locked = (*user, "--maxclients", 1, "--rename-command", "KV.BACKUP", "", "--rename-command", "HELLO", "")
+        for name, flags, connect in (
+                ("over TLS", ("--tls-port", port, *files), lambda: Client(port, 60, tls=certs.context(certs / "node1"))),
+                ("over a socket", ("--unixsocket", "s"), lambda: UnixClient(self.dir / "s", 60))):
+            self.place(key="restored")
+            server = self.start(*flags, *locked, port=0, KVCTL_PASS="wrong", KVCTL_TLS="yes", TMPDIR="/missing")
+            with connect() as client:
+                client.call("AUTH", "secret")
+                client.call("SET", "other", name)
+                self.assertEqual(client.call("SAVE"), "OK")
+            self.assertEqual({value for value, _ in self.saved().values()}, {b"restored", name.encode()})
+            server.stop()
+
+    def test_a_failed_save_is_reported_and_keeps_the_old_file(self):
+        server = self.start()
+        server.call("SET", "a", "old")
+        server.call("SAVE")
+        old, saved_at = self.dump.read_bytes(), server.call("LASTSAVE")
+        server.call("SET", "a", "new")
+        with Client(server.port, 60) as client:
+            os.kill(helper_of(server, lambda: client.send("SAVE")), signal.SIGKILL)
+            self.assertRegex(str(client.read()), "signal 9")
+        self.assertEqual((persistence(server)["rdb_last_bgsave_status"], server.call("LASTSAVE")), ("err", saved_at))
+        self.assertEqual((self.dump.read_bytes(), sorted(os.listdir(self.dir))), (old, ["dump.rdb", "flashkv-data"]))
+        server.call("SAVE")
+        self.assertEqual(persistence(server)["rdb_last_bgsave_status"], "ok")
+
+    def test_the_helper_dies_with_the_server(self):
+        server = self.start()
+        server.call("SET", "a", 1)
+        helper = helper_of(server, lambda: server.call("BGSAVE"))
+        server.kill()
+        wait_until("the helper is gone", lambda: not is_alive(helper))
+        (self.dir / f"temp-flashkv-{server.process.pid}-1.tmp").write_text("a part")
+        self.assertEqual(self.start().call("GET", "a"), b"1")
+        self.assertEqual([*self.dir.glob("temp-*"), *self.dir.rglob("helper")], [])
+
+    def test_a_full_disk_loses_nothing(self):
+        with Mount(str(self.top / "small"), "tmpfs", "96m") as mount:
+            self.dir, self.dump = pathlib.Path(mount.path), pathlib.Path(mount.path, "dump.rdb")
+            server = self.start()
+            server.call("SET", "a", os.urandom(2 << 20))
+            server.call("SAVE")
+            old = self.dump.read_bytes()
+            server.call("SET", "b", 1)
+            mount.balloon(0)
+            with Client(server.port, 120) as client:
+                self.assertRaises(ReplyError, client.call, "SAVE")
+            self.assertEqual(self.dump.read_bytes(), old)
+            server.kill()
+
+            self.place(key="restored")
+            self.assert_rejected("cannot load dump.rdb, and no data was changed")
+            mount.burst()
+            self.dump.unlink()
+            server = self.start()
+            self.assertEqual(server.call("DBSIZE"), 2)
+            server.kill()
+
+
+class Loading(FilesCase):
+    def test_a_volume_of_redis_starts(self):
+        for release in (None, "8.8", "valkey"):
+            self.dump.unlink(missing_ok=True)
+            with self.subTest(release), self.redis(release) as redis:
+                fill(redis)
+                redis.call("SAVE")
+                server = self.start()
+                self.assertEqual(content(server), content(redis))
+                self.assertEqual(server.call("FCALL", "answer", 0), 42)
+                server.call("SET", "later", 1)
+                server.kill()
+                server = self.start()
+                self.assertEqual(server.call("GET", "later"), b"1")
+                server.kill()
+
+    def test_its_own_dumps_are_restored_with_their_indexes(self):
+        server = self.start()
+        server.call("FT.CREATE", "index", "SCHEMA", "title", "TEXT")
+        server.call("FT.ALIASADD", "alias", "index")
+        server.call("HSET", "doc", "title", "hello")
+        server.call("SAVE")
+        backup = self.dump.read_bytes()
+        self.assertIn((0, b"doc"), self.saved())
+        # After the kill, the backup is the very file that the server wrote last.
+        for stop in (Server.kill, Server.stop):
+            server.call("FLUSHALL")
+            server.call("SET", "damaged", 1)
+            stop(server)
+            self.dump.write_bytes(backup)
+            server = self.start()
+            self.assertEqual((server.call("KEYS", "*"), server.call("FT.SEARCH", "alias", "hello")[0]), ([b"doc"], 1))
+        server.stop()
+        for replaced in self.dir.glob("flashkv-data/replaced/*-data"):
+            self.assertEqual(self.start("--data", replaced, "--ignore-redis-files", "yes").call("KEYS", "*"), [b"damaged"])
+        self.assertEqual(len(list(self.dir.glob("flashkv-data/replaced/*-data"))), 2)
+
+    def test_a_copied_volume_keeps_the_writes_after_its_last_save(self):
+        server = self.start()
+        server.call("SAVE")
+        for count, command in enumerate((["cp", "-r"], ["cp", "-a"], ["cp", "-r"]), 1):
+            self.assertEqual(server.call("INCR", "starts"), count)
+            server.kill()
+            self.copy_volume(command)
+            server = self.start()
+
+    def test_a_bad_dump_changes_nothing(self):
+        server = self.start()
+        server.call("SET", "key", "kept")
+        server.stop()
+        self.place(key="x" * 10)
+        good = self.dump.read_bytes()
+        unsupported = b"REDIS0009\xfe\x00\x00\x01a\x01a\xfe\x20\x00\x01k\x01v\xff" + bytes(8)
+        for bad, reason in ((good[:-12], "truncated"), (good.replace(b"xxx", b"xyx"), "checksum"), (b"text", "no RDB file header"),
+                            (unsupported, "database")):
+            self.dump.write_bytes(bad)
+            self.assert_rejected(f"cannot load dump.rdb, and no data was changed: .*{reason}")
+            self.assertEqual(self.dump.read_bytes(), bad)
+        for flags in (("--ignore-redis-files", "yes"), ()):
+            server = self.start(*flags)
+            self.assertEqual(server.call("GET", "key"), b"kept")
+            server.kill()
+        self.start().call("SAVE")
+        self.assertEqual([path.read_bytes() for path in self.dir.glob("flashkv-data/replaced/*")], [unsupported])
+
+    def test_a_kill_at_any_rename_loses_nothing(self):
+        server = self.start()
+        server.call("SET", "key", "old")
+        server.stop()
+        self.place(key="restored")
+        shutil.copytree(self.dir, self.top / "before")
+        for step in range(1, 40):
+            shutil.rmtree(self.dir)
+            shutil.copytree(self.top / "before", self.dir)
+            self.dump.touch()
+            server = self.spawn(**self.kill_at(step))
+            is_written = False
+            try:
+                server.wait().call("SET", "later", 1)
+                is_written = True
+                server.call("SAVE")
+                break
+            except (AssertionError, Lost):
+                self.assertEqual(server.process.wait(30), -signal.SIGKILL)
+            server = self.start()
+            self.assertEqual(server.call("MGET", "key", "later"), [b"restored", b"1" if is_written else None], step)
+            self.assertTrue(list(self.dir.glob("flashkv-data/replaced/*-data/identity")), step)
+            server.kill()
+        self.assertIn(step, range(8, 39))
+
+    def test_without_persistence_a_dump_is_loaded_and_changes_nothing(self):
+        server = self.start()
+        server.call("SET", "key", "kept")
+        server.stop()
+        self.place(key="restored")
+        server = self.start(*NO_SAVE)
+        self.assertEqual(server.call("GET", "key"), b"restored")
+        server.stop()
+        self.assertEqual(list(self.dir.glob("flashkv-data/replaced/*")), [])
+        self.dump.unlink()
+        self.assertEqual(self.start().call("GET", "key"), b"kept")
+
+    def test_the_wrong_key_does_not_let_a_dump_replace_the_data(self):
+        self.start(*self.key()).stop()
+        self.place(key="restored")
+        server = self.spawn()
+        self.assertNotEqual(server.process.wait(30), 0)
+        self.assertEqual(list(self.dir.glob("flashkv-data/replaced/*")), [])
+        self.assertEqual(self.start(*self.key()).call("GET", "key"), b"restored")
+
+    def test_a_named_data_directory_is_replaced_too(self):
+        for value in ("first", "second"):
+            self.place(key=value)
+            server = self.start("--data", self.top / "named")
+            self.assertEqual(server.call("GET", "key"), value.encode())
+            server.stop()
+
+
+class AppendOnly(FilesCase):
+    def test_the_file_of_redis_is_replayed(self):
+        for release, preamble in ((None, "yes"), ("8.8", "no"), ("valkey", "yes")):
+            with self.subTest(release), self.redis(release, "--appendonly", "yes", "--aof-use-rdb-preamble", preamble) as redis:
+                fill(redis)
+                redis.call("SET", "in the base", 1, "PX", 1500)
+                redis.call("SAVE")
+                redis.rewrite()
+                redis.call("PERSIST", "in the base")
+                redis.call("XADD", "stream", "*", "b", 2)
+                redis.call("XREADGROUP", "GROUP", "group", "reader", "STREAMS", "stream", ">")
+                redis.call("SET", "extended", 1, "PX", 1500)
+                redis.call("PEXPIRE", "extended", 10 ** 8)
+                redis.call("SET", "expired", 1, "PX", 1500)
+                redis.call("INCR", "expired")
+                redis.call("EVAL", "redis.call('incr', 'one') redis.call('incr', 'two')", 0)
+                wait_until("the key has expired", lambda: redis.call("PTTL", "expired") < 300)
+                expected = {key: value for key, value in content(redis).items() if key != (0, b"expired")}
+                redis.kill()
+                time.sleep(0.3)  # Redis must not see the key expire.
+
+                server = self.start(*ONLY_AOF)
+                self.assertEqual(content(server), expected)
+                self.assertAlmostEqual(int(server.call("TIME")[0]), time.time(), delta=5)
+                idle = [entry[2] for entry in server.call("XPENDING", "stream", "group", "-", "+", 9)]
+                self.assertEqual([0 < ms < 120_000 for ms in idle], [True, True], idle)
+                self.assertFalse((self.dir / "appendonlydir").exists())
+                server.call("SET", "later", 1)
+                server.stop()
+                self.assertEqual(set(self.saved()), {*expected, (0, b"later")})
+                self.assertEqual((server := self.start(*ONLY_AOF)).call("GET", "later"), b"1")
+                server.stop()
+
+    def test_only_an_incomplete_end_is_tolerated(self):
+        self.place(key="in the preamble")
+        whole = self.dump.read_bytes() + b"#TS:1\r\n" + Client.encode(["SET", "a", 1])
+        self.dump.unlink()
+        aof = self.dir / "appendonly.aof"
+        for end, reason in ((b"garbage\r\n" + Client.encode(["PING"]), "corrupt after byte"),
+                            (Client.encode(["TS.ADD", "a", 1, 1]), "TS.ADD has failed")):
+            aof.write_bytes(whole + end)
+            self.assert_rejected(reason, *ONLY_AOF)
+        for end in (b"*3\r\n$3\r\nSE", Client.encode(["MULTI"]) + Client.encode(["SET", "b", 1])):
+            aof.write_bytes(whole + end)
+            server = self.start(*ONLY_AOF)
+            self.assertEqual(sorted(server.call("KEYS", "*")), [b"a", b"key"])
+            server.stop()
+
+    def test_appendonly_selects_the_file_as_in_redis(self):
+        (self.dir / "appendonly.aof").write_bytes(Client.encode(["SET", "key", "from the AOF"]))
+        self.place(key="from the dump")
+        for flags, value in (((), b"from the dump"), (ONLY_AOF, b"from the AOF")):
+            server = self.start(*flags)
+            self.assertEqual(server.call("GET", "key"), value)
+            server.stop()
+        self.place(key="restored")
+        for flags, value in ((ONLY_AOF, b"from the AOF"), ((), b"restored")):
+            server = self.start(*flags)
+            self.assertEqual(server.call("GET", "key"), value)
+            server.stop()
+
+
+if __name__ == "__main__":
+    harness.main()
