@@ -2,6 +2,7 @@
  * decides. */
 #include <stdio.h>
 
+#include "node/acl/helper_login.h"
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
 #include "node/commands/barrier.h"
@@ -833,6 +834,7 @@ static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struc
         command = call_find_command(session, args[0]);
     }
     if (core->config->renames.size > 0 && !session_is_trusted(session) &&
+        !login_is_helper(session) &&
         renamed_translate(core->config->renames, args, count, &command, &core->successor))
         return CORE_EXEC;
     const struct call call = {.command = command, .args = args, .count = count, .request = request};

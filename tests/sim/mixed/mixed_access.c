@@ -201,7 +201,8 @@ static bool has_keys(const struct mixed *mixed, const struct mixed_user *user,
     const char *needs = NULL;
     if (part->check == CHECK_FLUSH || mixed_form_is(part, "kv.fence kv.receipt"))
         return user->writable == EVERY_KEY;
-    if (mixed_form_is(part, "kv.range kv.backup kv.backupdone")) return user->readable == EVERY_KEY;
+    if (mixed_form_is(part, "kv.range kv.backup kv.backupdone sync"))
+        return user->readable == EVERY_KEY;
 
     /* Only the pattern `*` matches the empty key. It is never the destination. */
     if (mixed_form_is(part, "blpop del mget sunionstore") && has_option(part, "")) {
