@@ -157,7 +157,8 @@ static bool arguments_fit(struct eval *eval, uint64_t *sequence)
     char text[192];
     int64_t number = 0;
     const struct slice id = eval->args[1];
-    if (id.size == 0 || id.size > ONCE_ID_SIZE_MAX) {
+    const bool is_qualified = eval->session->kind == SESSION_PARTICIPANT;
+    if (id.size == 0 || id.size > ONCE_ID_SIZE_MAX + (is_qualified ? 1 + ONCE_USER_SIZE : 0)) {
         return eval_error(eval, "ERR a client id must be 1 to 128 bytes long");
     }
     if (!slice_int64(eval->args[2], &number) || number < 1) {
@@ -301,12 +302,44 @@ static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
     const struct slice key = getkeys_first(command, inner, eval->count - 3);
     /* An ordinary command without a key, such as FLUSHDB, has the slot of the empty key. */
     if (key.size == 0 && (command->kind != COMMAND_ORDINARY || eval->whole != NULL)) return true;
-    /* The record would stay in the coordinator's shard, where a retry on its own would not find it. */
+    /* The planner could not send it to the key's shard, and a retry on its own would not find the record here. */
     if (eval->whole != NULL && distributed_is_promoted(&eval->session->head) &&
         ownership_is_foreign(eval->shard, eval->database, key))
-        return eval_error(eval, "ERR KV.ONCE inside a transaction needs a key in the same shard as "
-                                "the transaction's first key: put KV.ONCE around KV.TXN instead");
+        return eval_error(
+            eval, "ERR KV.ONCE inside a transaction cannot start this command in another shard "
+                  "than that of the transaction's first key: put KV.ONCE around KV.TXN instead");
     return ownership_admits_key(eval, key);
+}
+
+/* Such a command may be repeated anyway, and its user may have no right to put anything into the log. */
+static bool needs_no_record(const struct eval *eval)
+{
+    const struct slice *inner = eval->args + 3;
+    return !eval->session->is_unrestricted &&
+           !cmd_kv_txn_may_write(command_find(inner[0]), inner, eval->count - 3);
+}
+
+void cmd_once_put_id(const struct session *session, struct slice id, struct buf *out)
+{
+    struct password name;
+    buf_append(out, id.data, id.size);
+    if (session->kind == SESSION_PARTICIPANT || session->login->name == NULL) return;
+
+    /* Each user has ids of its own: longer ones than default can name. */
+    for (uint64_t size = id.size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(out, 0);
+    buf_u8(out, (uint8_t)id.size);
+    password_sha256(slice_text(session->login->name), &name);
+    buf_append(out, name.hash, ONCE_USER_SIZE);
+}
+
+const struct command *cmd_once_recorded_command(const struct eval *eval)
+{
+    char text[192];
+    const struct command *command = command_find(eval->args[3]);
+    if (eval->args[1].size == 0 || eval->args[1].size > ONCE_ID_SIZE_MAX ||
+        cmd_parts_unfit(command, eval->args + 3, eval->count - 3, text, sizeof text) != NULL)
+        return NULL;
+    return needs_no_record(eval) ? NULL : command;
 }
 
 void cmd_kv_once(struct eval *eval)
@@ -315,9 +348,7 @@ void cmd_kv_once(struct eval *eval)
     uint64_t sequence = 0;
     if (eval_job_resume(eval) || !arguments_fit(eval, &sequence)) return;
     const struct slice *inner = eval->args + 3;
-    if (!eval->session->is_unrestricted &&
-        !cmd_kv_txn_may_write(command_find(inner[0]), inner, eval->count - 3)) {
-        /* It may be repeated anyway, and its user may have no right to put anything into the log. */
+    if (needs_no_record(eval)) {
         struct eval_mark mark;
         eval_mark_transaction(eval, &mark);
         if (eval_nested(eval, inner, eval->count - 3, eval->out)) return;
@@ -328,15 +359,8 @@ void cmd_kv_once(struct eval *eval)
     if (eval->shard->ownership != NULL && !is_owned(eval, inner)) return;
     struct buf *key = eval_job_buf(eval, &locals[0]);
     struct once once = {.bytes = eval_job_buf(eval, &locals[1])};
-    eval_reserved_key(key, "once:", eval->args[1]);
-    if (eval->session->login->name != NULL) {
-        /* Each user has ids of its own: longer ones than default can name. */
-        for (uint64_t size = eval->args[1].size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(key, 0);
-        buf_u8(key, (uint8_t)eval->args[1].size);
-        struct password name;
-        password_sha256(slice_text(eval->session->login->name), &name);
-        buf_append(key, name.hash, ONCE_USER_SIZE);
-    }
+    eval_reserved_key(key, "once:", slice_text(""));
+    cmd_once_put_id(eval->session, eval->args[1], key);
     run(eval, buf_slice(key), &once, sequence);
     eval_job_buf_close(eval, once.bytes);
     eval_job_buf_close(eval, key);

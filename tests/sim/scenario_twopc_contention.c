@@ -275,11 +275,32 @@ TEST(twopc_contention, time_of_scripts_does_not_go_back_for_their_first_key)
     scenario_end(sim);
 }
 
-TEST(twopc_contention, once_on_another_shard_inside_a_transaction_gets_a_permanent_error)
+TEST(twopc_contention, once_inside_a_transaction_keeps_its_record_in_the_shard_of_its_key)
+{
+    static const char *const users[] = {"AUTH default any", "AUTH app secret"};
+    struct sim *sim = begin(56);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "ACL SETUSER app on >secret ~c ~p +@all"), "+OK\r\n");
+    for (uint32_t i = 0; i < 2; i++) {
+        char number[8], both[32];
+        (void)snprintf(number, sizeof number, ":%u\r\n", i + 1);
+        (void)snprintf(both, sizeof both, "*2\r\n+OK\r\n%s", number);
+        EXPECT_TEXT(scenario_call(client, users[i]), "+OK\r\n");
+        for (uint32_t attempt = 0; attempt < 2; attempt++) {
+            sim_session_send(client, "MULTI\r\nSET c 1\r\nKV.ONCE id 1 INCR p\r\nEXEC");
+            for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
+            EXPECT_TEXT(receive(client), both);
+            EXPECT_TEXT(scenario_call(client, "KV.ONCE id 1 INCR p"), number);
+        }
+    }
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, once_across_shards_inside_a_transaction_gets_a_permanent_error)
 {
     struct sim *sim = begin(56);
     struct sim_session *client = scenario_connect(sim, 0);
-    sim_session_send(client, "MULTI\r\nSET c 1\r\nKV.ONCE id 1 INCR p\r\nEXEC");
+    sim_session_send(client, "MULTI\r\nSET c 1\r\nKV.ONCE id 1 DEL p c\r\nEXEC");
     for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
     EXPECT_TRUE(starts_with(receive(client), "*2\r\n+OK\r\n-ERR KV.ONCE inside a transaction"));
     EXPECT_TEXT(scenario_call(client, "KV.ONCE id 1 KV.TXN THEN 2 3 SET c 2 2 INCR p"),
