@@ -121,6 +121,11 @@ static void run_unsliceable(struct eval *part)
         run_and_note_flush(part);
         return;
     }
+    if (job_is_distributed(job->job) && job->command->routing == ROUTING_GLOBAL &&
+        job->shard->id == 0) {
+        eval_script_change_in_job(part);
+        return;
+    }
     if (job_is_distributed(job->job))
         task_fail(job, "ERR a transaction across shards cannot change functions or flush scripts: "
                        "nothing was changed, send that command separately");
@@ -258,6 +263,7 @@ static void run_job(struct eval *job)
     if (!write_set_execute(&state->write_set,
                            has_parts ? job->command->function : planner_run_command))
         return;
+    eval_script_check_size(state);
     if (state->planner != NULL) planner_prepare(state->planner);
     while (!write_set_may_commit(&state->write_set) ||
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))

@@ -28,6 +28,8 @@ struct eval_job {
     uint32_t buf_count;
     uint32_t part_number;          /* Of the current part of an EXEC, from 0. */
     struct flushes_by_key flushes; /* Reported after the commit. */
+    bool changes_libraries;        /* Its write set has a change of them. */
+    bool flushes_scripts;          /* At the commit. */
     /* A reserved key that the job has locked, and deletes along with the commit; empty: none. */
     struct slice dropped_key;
 };

@@ -93,7 +93,10 @@ class ShardedCluster(harness.Cluster):
     def lead(self, *nodes: Node) -> None:
         """Makes these nodes the leaders of the shards 0, 1, and so on, and waits until all running nodes know it."""
         def is_settled(shard: int, name: str) -> bool:
-            self.kvctl("leader", "transfer", name, "--shard", str(shard), timeout=90)
+            if self.shards()[shard]["leader"] != name:
+                with self.alive()[0].client(90) as client:
+                    client.call("KV.ROUTE", shard)
+                    client.call("KV.TRANSFER", name)
             return all(self.shards(node)[shard]["leader"] == name for node in self.alive())
         for shard, node in enumerate(nodes):
             wait_until(f"{node.name} leads shard {shard}", functools.partial(is_settled, shard, node.name), 90)

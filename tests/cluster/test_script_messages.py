@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""What scripts see of subscribers and of their node in each shard, and the order of their messages."""
+"""What scripts see of subscribers and of their node in each shard, changes of scripts and indexes, and the order of messages."""
 
+import hashlib
 import itertools
 import re
 import select
@@ -121,6 +122,69 @@ class NodeState(Case):
         self.assertRegex(text, r"function\|kill:calls=1,.*failed_calls=1\b")
         self.assertRegex(text, rf"script\|kill:calls={len(replies)},.*failed_calls={len(replies) - 1}\b")
         self.assertIn(f"errorstat_NOTBUSY:count={len(replies)}\r", text)
+
+
+class Changes(Case):
+    def transaction(self, client, *commands):
+        return client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
+
+    def test_a_transaction_changes_functions_wherever_its_keys_are(self):
+        cluster = self.split()
+        subscriber = self.connect(cluster.nodes[0])
+        subscriber.call("SUBSCRIBE", "news")
+        for version, (node, key) in enumerate(itertools.product(cluster.nodes, KEYS)):
+            client = self.connect(node)
+            library = (f"#!lua name=versions\n--{'-' * 5000}\nredis.register_function('version', "
+                       f"function(keys) redis.call('set', keys[1], {version}) return {version} end)")
+            replies = self.transaction(client, ("FCALL", "version", 1, key), ("FUNCTION", "LOAD", "REPLACE", library),
+                                       ("FCALL", "version", 1, key), ("PUBLISH", "news", version))
+            self.assertEqual(replies[1:], [b"versions", version, 1])
+            self.assertRegex(str(replies[0]), f"^{version - 1}$" if version else "Function not found")
+            self.assertEqual(int(subscriber.read()[2]), version)
+            self.assertEqual([client.call("FCALL", "version", 1, other) for other in KEYS], [version] * 3)
+
+        client.call("WATCH", KEYS[1])
+        client.call("SET", KEYS[1], "changed")
+        self.assertIsNone(self.transaction(client, ("FUNCTION", "FLUSH")))
+        endless = "#!lua name=endless\nwhile true do end"
+        self.assertRegex(str(self.transaction(client, ("DEL", KEYS[1]), ("FUNCTION", "LOAD", endless))), "timeout")
+        replies = self.transaction(client, ("FCALL", "version", 1, KEYS[1]), ("FUNCTION", "DELETE", "versions"),
+                                   ("FUNCTION", "LIST"), ("FCALL", "version", 1, KEYS[2]))
+        self.assertEqual(replies[:3], [version, "OK", []])
+        for reply in replies[3], *client.pipeline([("FCALL", "version", 1, key) for key in KEYS]):
+            self.assertRegex(str(reply), "Function not found")
+
+    def test_a_transaction_flushes_scripts_wherever_its_keys_are(self):
+        client = self.connect(self.split().nodes[2])
+        for key in KEYS:
+            old, new = client.call("SCRIPT", "LOAD", "return 1"), hashlib.sha1(b"return 2").hexdigest().encode()
+            replies = self.transaction(client, ("SET", key, 1), ("EVALSHA", old, 0), ("SCRIPT", "FLUSH"), ("EVALSHA", old, 0),
+                                       ("SCRIPT", "LOAD", "return 2"), ("SCRIPT", "EXISTS", old, new))
+            self.assertRegex(str(replies.pop(3)), "NOSCRIPT")
+            self.assertEqual(replies, ["OK", 1, "OK", new, [0, 1]])
+            for other in KEYS:
+                self.assertRegex(str(client.pipeline([("EVALSHA", old, 1, other)])), "NOSCRIPT")
+                self.assertEqual(client.call("EVALSHA", new, 1, other), 2)
+
+    def test_a_flush_lets_an_index_be_created_again_in_any_shard(self):
+        cluster = self.enterContext(ShardedCluster(1, 2, **PATIENT))
+        client = self.connect(cluster.nodes[0])
+        create = "FT.CREATE index SCHEMA tag TAG".split()
+        for move in ("MOVE", 0, 1), ("SPLIT", 0):
+            cluster.run(*move)
+            for flush in [("FLUSHALL",)], [("FLUSHDB",)], [("MULTI",), ("FLUSHDB",), ("EXEC",)]:
+                client.pipeline(flush)
+                client.call(*create)
+                client.pipeline([("SELECT", 1), ("FLUSHDB",), ("SELECT", 0)])
+                self.assertRaisesRegex(ReplyError, "already exists", client.call, *create)
+
+    def test_without_slots_in_shard_0_such_a_transaction_changes_nothing(self):
+        cluster = self.enterContext(ShardedCluster(1, 2, **PATIENT))
+        for database in range(16):
+            cluster.run("MOVE", database, 1)
+        client = self.connect(cluster.nodes[0])
+        self.assertRegex(str(self.transaction(client, ("FUNCTION", "LOAD", LIBRARY), ("SET", "k", 1))), "nothing was changed")
+        self.assertEqual((client.call("FUNCTION", "LIST"), client.call("GET", "k")), ([], None))
 
 
 class Order(Case):

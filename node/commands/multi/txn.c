@@ -10,12 +10,15 @@
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/multi/txn_inner.h"
+#include "node/commands/subcommand.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
+#include "node/pubsub/tracking/tracking.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
+#include "node/runtime/sharding.h"
 #include "node/session/sessions.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -249,6 +252,10 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;
+    if (traits_has(command, TRAIT_MANAGES_SCRIPTS))
+        txn->changes_scripts |= (subcommand_flags(command, args, count) &
+                                 (SUBCOMMAND_GLOBAL | SUBCOMMAND_LOADS_SCRIPT)) ==
+                                SUBCOMMAND_GLOBAL;
     if (writes && !queued->is_local && command->kind != COMMAND_ORDINARY)
         txn->script_end = txn->count;
     txn->writes = txn->writes || writes;
@@ -494,6 +501,7 @@ static uint32_t pack(struct buf *body, uint32_t count)
 
 const char *txn_name(const struct txn *txn)
 {
+    if (txn->is_global) return TXN_EXEC_GLOBAL;
     if (txn->writes) return TXN_EXEC_WRITE;
     return txn->walks ? TXN_EXEC_WALK : TXN_EXEC_READ;
 }
@@ -509,7 +517,7 @@ void txn_put_head(const struct txn *txn, uint32_t count, struct buf *out)
 
 void txn_request(struct core *core, struct session *session, struct buf *out)
 {
-    const struct txn *txn = session->txn;
+    struct txn *txn = session->txn;
     struct buf body = {0};
     struct txn_messages messages = {0};
     const uint32_t heads = 3 + 2 * txn->watch_count;
@@ -529,6 +537,10 @@ void txn_request(struct core *core, struct session *session, struct buf *out)
     session->exec_database = session->database;
     session->database = database;
     if (heads + args > REQUEST_ARGS_MAX) args = pack(&body, args);
+    /* The session that executes a global change tracks no keys. */
+    txn->is_global = txn->changes_scripts && core->sharding->map != NULL &&
+                     session->kind == SESSION_CLIENT && tracking_of(session) == NULL &&
+                     cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE);
     txn_put_head(txn, args, out);
     buf_append(out, body.data, body.size);
     if (messages.count > 0) {

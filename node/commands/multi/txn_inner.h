@@ -57,8 +57,10 @@ struct txn {
     bool has_ordered_local; /* See txn_has_ordered_local(). */
     bool writes;
     bool walks;
-    bool reads_applied; /* One of its scans cannot see the transaction's own writes. */
-    bool is_large;      /* It does not fit in one request. */
+    bool reads_applied;   /* One of its scans cannot see the transaction's own writes. */
+    bool changes_scripts; /* Or functions, other than by loading a script. */
+    bool is_global;       /* It becomes a TXN_EXEC_GLOBAL. */
+    bool is_large;        /* It does not fit in one request. */
     uint32_t count;
     uint32_t capacity;
     uint32_t script_end; /* Behind the last command that may publish from a script; 0: none. */

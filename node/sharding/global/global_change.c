@@ -131,13 +131,16 @@ bool global_change_run(struct core *core, struct session *session, const struct 
                                            : copy_state(core, session, change);
     if (state == READINDEX_WAITS) return false;
     /* Applications load scripts at startup, also while a shard is down, and recover from NOSCRIPT. */
-    const bool is_optional = (subcommand_flags(command_find_trusted(args[0]), args, count) &
-                              SUBCOMMAND_LOADS_SCRIPT) != 0;
+    const struct command *command = command_find_trusted(args[0]);
+    const bool is_optional = (subcommand_flags(command, args, count) & SUBCOMMAND_LOADS_SCRIPT) !=
+                             0;
     if (state == READINDEX_FAILED && !is_optional) {
-        resp_put_error(&session->out, NOT_COPIED_TEXT);
-    } else {
-        buf_append(&session->out, change->reply.data, change->reply.size);
+        change->reply.size = 0;
+        resp_put_error(&change->reply, NOT_COPIED_TEXT);
     }
+    buf_append(&session->out, change->reply.data, change->reply.size);
+    if (command->kind == COMMAND_TRANSACTION)
+        session_note_exec(session, buf_slice(&change->reply), NULL);
     session_add_wait(session, (struct session_wait){0});
     session->login->has_global_change = false;
     destroy(change);

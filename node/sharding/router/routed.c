@@ -194,7 +194,8 @@ NOINLINE const char *routed_refusal(struct core *core, const struct session *ses
     } else if (core->shard->id != 0) {
         is_refused = routed_is_pipe(session)
                          ? global_contains_change(command, call->args, call->count)
-                         : global_is_change(command, call->args, call->count);
+                         : command->kind != COMMAND_TRANSACTION &&
+                               global_is_change(command, call->args, call->count);
     }
     return is_refused ? "ERR this command is not available after KV.ROUTE on a node of release "
                         "0.3: send it before KV.ROUTE, or on another connection"

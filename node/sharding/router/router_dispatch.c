@@ -209,6 +209,10 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
     if (command->kind == COMMAND_SCRIPT &&
         !router_scripts_share(router_client_of(router, session), call))
         return ROUTER_LATER;
+    if ((command->plan == PLAN_FLUSH ||
+         (command->kind == COMMAND_TRANSACTION && core->indexer != NULL)) &&
+        !txn_is_open(session) && !router_scripts_announce_flush(router, session, call))
+        return ROUTER_LATER;
     /* The local commands of the transaction have just been executed. */
     if (command->kind == COMMAND_TRANSACTION)
         router_note_local(core, session, call, session_end(session));

@@ -124,7 +124,7 @@ const char *router_pin_refusal(const struct router_client *client, const struct 
     if ((call->command->query == QUERY_RANGE || call->command->routing == ROUTING_FEED) &&
         token_is_text(router_split_revision(call)))
         return "ERR a revision token cannot be used after KV.ROUTE";
-    if (client->pin.shard == 0) return NULL;
+    if (client->pin.shard == 0 || call->command->kind == COMMAND_TRANSACTION) return NULL;
     if (changes_users_or_budgets(call))
         return "ERR users and budgets apply to all shards: change them on a connection without "
                "KV.ROUTE";
@@ -133,7 +133,8 @@ const char *router_pin_refusal(const struct router_client *client, const struct 
 
 bool router_pin_takes(const struct call *call)
 {
-    if (call_has(call, SUBCOMMAND_OF_REPLICA)) return true;
+    if (call_has(call, SUBCOMMAND_OF_REPLICA) || call->command->kind == COMMAND_TRANSACTION)
+        return true;
     if ((call->command->flags & CMD_LOCAL) != 0) return is_for_replica(call);
     if (traits_has(call->command, TRAIT_MANAGES_SCRIPTS) && call_has(call, SUBCOMMAND_LOCAL))
         return false;

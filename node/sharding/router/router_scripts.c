@@ -1,22 +1,28 @@
 /* router_scripts.c - stores the text of an EVAL in all shards first, so that EVALSHA works for any key.
  *
  * A shard that is down is skipped. It later replies NOSCRIPT, and the EVAL with which the client reacts stores the
- * text again. */
+ * text again.
+ *
+ * A flush is announced in the same way, so that FT.CREATE in shard 0 may replace the indexes of its database. */
 #include "node/commands/script_cache/scripts.h"
+#include "node/commands/within.h"
 #include "node/engine/shard.h"
 #include "node/replication/bus/rpc.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
+#include "node/search/schema.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/scripting/cmd_script.h"
 #include "node/transactions/scripting/eval_script.h"
+#include "node/types/number.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/base/sha1.h"
 
 #define ADD_NAME "\r\nscript-add"
+#define FLUSH_NAME "\r\nft-flush"
 #define SET_COUNT 256u
 #define SET_SIZE 8u
 #define TIMEOUT_MS_MIN 1000u
@@ -79,13 +85,12 @@ static bool is_stored(const struct router_client *client, const struct call *cal
     return !script->was_stored && core->now_ms - script->sent_ms < RETRY_MS;
 }
 
-static void distribute(struct router *router, struct shared_script *script, struct slice text)
+/* Sends an internal command with one argument to all shards, and returns its ticket. */
+static uint64_t send_to_all(struct router *router, const char *name, struct slice argument)
 {
     struct router_scripts *scripts = router->scripts;
-    const struct slice args[] = {slice_text(ADD_NAME), text};
-    sha1_text(text, script->sha);
-    script->ticket = ++scripts->sent_ticket;
-    script->sent_ms = router->core->now_ms;
+    const struct slice args[] = {slice_text(name), argument};
+    scripts->sent_ticket++;
     ROUTER_EACH(shard, router->shards) {
         const struct bus_address to = {.node = router_replica(router, shard),
                                        .shard = (uint8_t)shard};
@@ -94,6 +99,21 @@ static void distribute(struct router *router, struct shared_script *script, stru
         scripts->pending |= ROUTER_BIT(shard);
     }
     if (scripts->pending == 0) scripts->done_ticket = scripts->sent_ticket;
+    return scripts->sent_ticket;
+}
+
+static void distribute(struct router *router, struct shared_script *script, struct slice text)
+{
+    sha1_text(text, script->sha);
+    script->sent_ms = router->core->now_ms;
+    script->ticket = send_to_all(router, ADD_NAME, text);
+}
+
+static bool is_done(struct router_client *client)
+{
+    if (client->script_ticket > client->router->scripts->done_ticket) return false;
+    client->script_ticket = 0;
+    return true;
 }
 
 NOINLINE bool router_scripts_share(struct router_client *client, const struct call *call)
@@ -112,9 +132,51 @@ NOINLINE bool router_scripts_share(struct router_client *client, const struct ca
         }
         client->script_ticket = script->ticket;
     }
-    if (client->script_ticket > router->scripts->done_ticket) return false;
-    client->script_ticket = 0;
-    return true;
+    return is_done(client);
+}
+
+/* Returns the bit mask of the databases with search indexes that @call flushes. */
+static uint32_t flushed_indexes(const struct core *core, const struct session *session,
+                                const struct call *call)
+{
+    struct within within;
+    struct getkeys_part part;
+    struct keydir_cursor cursor;
+    struct buf key = {0};
+    uint32_t databases = 0;
+    within_init(&within, call->command, call->args, call->count);
+    for (const struct command *command; (command = within_next(&within, &part)) != NULL;) {
+        if (command->plan != PLAN_FLUSH) continue;
+        if (command->databases == USES_ALL_DBS) databases = UINT32_MAX;
+        if (!within.has_select) databases |= 1u << session->database;
+    }
+    within_close(&within);
+
+    uint32_t indexed = 0;
+    for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
+        if ((databases >> database & 1) == 0 || router_is_home(core, database)) continue;
+        const struct slice prefix = schema_key(&key, database, slice_text(""));
+        const struct keydir_entry *entry = keydir_seek(store_keys(core->shard->store), prefix,
+                                                       &cursor);
+        if (entry != NULL && slice_has_prefix(keydir_entry_key(entry), prefix))
+            indexed |= 1u << database;
+    }
+    buf_close(&key);
+    return indexed;
+}
+
+NOINLINE bool router_scripts_announce_flush(struct router *router, struct session *session,
+                                            const struct call *call)
+{
+    char text[NUMBER_INT_SIZE];
+    const uint32_t databases = flushed_indexes(router->core, session, call);
+    if (databases == 0 && session->route == NULL) return true;
+    struct router_client *client = router_client_of(router, session);
+    if (databases == 0 && client->script_ticket == 0) return true;
+    if (router->scripts == NULL) router->scripts = mem_zero(sizeof *router->scripts);
+    if (client->script_ticket == 0)
+        client->script_ticket = send_to_all(router, FLUSH_NAME, number_int_text(databases, text));
+    return is_done(client);
 }
 
 NOINLINE void router_scripts_forget(struct router *router)

@@ -9,6 +9,9 @@ struct router_client;
 
 /* Returns false while the text of an EVAL is being stored in the shards. */
 bool router_scripts_share(struct router_client *client, const struct call *call);
+/* Returns false while shard 0 is being told that @call flushes a database with search indexes. */
+bool router_scripts_announce_flush(struct router *router, struct session *session,
+                                   const struct call *call);
 void router_scripts_forget(struct router *router);
 /* Like router_queue_add(), for a script without keys on the Cluster port while the database is split. Its commands on
  * all keys cover this node's share (node/replication/discovery/slot_share.h). */

@@ -159,6 +159,8 @@ static NOINLINE struct target of_other(const struct router *router, const struct
     const uint8_t database = session->database;
     struct slice key;
     if ((command->flags & CMD_LOCAL) != 0) return of_local(router, session, call);
+    if (command->routing == ROUTING_GLOBAL && command->kind == COMMAND_TRANSACTION)
+        return (struct target){.kind = TARGET_NODE, .database = database};
     if (command->kind == COMMAND_TRANSACTION) return of_transaction(router, session, call);
     if (command->query == QUERY_POINT && call->count == 4 && token_is_text(call->args[3]))
         return of_key(router, TARGET_REVISION, database, call->args[1]);

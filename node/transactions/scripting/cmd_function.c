@@ -33,7 +33,8 @@ void cmd_fcall(struct eval *eval)
 static struct libraries begin_loading(struct eval *eval)
 {
     const struct libraries libraries = libraries_read(eval);
-    if (eval->whole == NULL) eval->shard->work.work_left = WORK_TRANSACTION_UNITS;
+    if (eval->whole == NULL || eval->write_set != NULL)
+        eval->shard->work.work_left = WORK_TRANSACTION_UNITS;
     return libraries;
 }
 

@@ -6,6 +6,7 @@
 #include "node/commands/command.h"
 #include "node/commands/script_cache/libraries.h"
 #include "node/commands/script_cache/scripts.h"
+#include "node/commands/subcommand.h"
 #include "node/engine/jobs/job_admission.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/write_set.h"
@@ -18,6 +19,8 @@
 #include "node/runtime/logger.h"
 #include "node/session/sessions.h"
 #include "node/transactions/eval_job.h"
+#include "node/transactions/eval_nested.h"
+#include "node/transactions/scripting/cmd_script.h"
 #include "node/transactions/scripting/cmd_script.h"
 #include "node/transactions/scripting/eval_script_inner.h"
 
@@ -43,7 +46,7 @@ static struct script_machine *machine_of(struct shard *shard)
 /* Throttles back-to-back long scripts that cannot be time-sliced. */
 static bool is_throttled(struct eval *eval)
 {
-    if (eval->session->head.task.is_heavy && eval->shard->rest_ms != 0)
+    if (eval->session->head.task.is_heavy && eval->shard->rest_ms != 0 && eval->write_set == NULL)
         eval_defer(eval, WAIT_ADMISSION);
     return eval->waits;
 }
@@ -171,7 +174,8 @@ bool eval_script_load(struct eval *eval, const char *sha, struct slice text, str
     work_charge(&eval->shard->work, (run.units + text.size / 16) / WORK_UNITS_PER_COMMAND);
     if (eval->task != NULL && eval->whole != NULL) eval->task->units -= (int64_t)run.units;
     note_error(eval, &run, begin);
-    if (end == SCRIPT_STOPPED && eval->whole == NULL && !eval->waits) {
+    if (end == SCRIPT_STOPPED && (eval->whole == NULL || eval->write_set != NULL) && !eval->waits) {
+        if (eval->write_set != NULL) eval->overflows = false;
         run.refusal = outline != NULL ? "ERR Error registering functions: FUNCTION LOAD timeout: a "
                                         "library may load for about 100 ms"
                                       : "TOOBIG the script takes too long to compile";
@@ -431,6 +435,7 @@ bool eval_script_is_pending(const struct eval *eval, const char *sha)
 bool eval_script_is_replaced(struct eval_job *state)
 {
     const struct used_script *used = NULL;
+    if (state->changes_libraries) return false; /* Since then, it has had the lock of their list. */
     for (uint64_t at = 0; (used = used_at(state->scripts, at)) != NULL; at++) {
         char sha[SHA1_TEXT_SIZE + 1];
         uint32_t flags = 0;
@@ -442,9 +447,63 @@ bool eval_script_is_replaced(struct eval_job *state)
     return false;
 }
 
+static void note_flush(struct eval *part)
+{
+    struct eval_job *state = eval_job_of(part);
+    struct eval_script_job *scripts = state->scripts;
+    const struct used_script *used = NULL;
+    uint64_t count = 0;
+    if (!cmd_script_flush_fits(part, "ERR SCRIPT FLUSH only support SYNC|ASYNC option")) return;
+    state->flushes_scripts = true;
+    eval_ok(part);
+    if (scripts == NULL) return;
+
+    for (uint64_t at = 0; (used = used_at(scripts, at)) != NULL; at++) {
+        if (used->function.data != NULL) *used_at(scripts, count++) = *used;
+    }
+    scripts->used->size = count * sizeof *used;
+    scripts->text_count = scripts->text_size = 0;
+}
+
+void eval_script_change_in_job(struct eval *part)
+{
+    struct eval_job *state = eval_job_of(part);
+    if ((subcommand_flags(part->command, part->args, part->count) & SUBCOMMAND_FLUSHES_SCRIPTS) !=
+        0) {
+        note_flush(part);
+        return;
+    }
+    write_set_run(part, eval_part_run);
+    /* The functions that have run so far must still be those of the shard. Later ones may be the job's own. */
+    if (eval_script_is_replaced(state)) task_exit(state->write_set.job, TASK_WAITS);
+    state->changes_libraries |= part->wrote;
+}
+
+void eval_script_check_size(const struct eval_job *state)
+{
+    /* A flush needs room in the job's log entry, and a roll forward would show half of a library. */
+    if ((state->flushes_scripts || state->changes_libraries) &&
+        (state->write_set.is_large || state->write_set.effect_count > COMMAND_EFFECTS_MAX / 2))
+        task_fail(
+            state->write_set.job,
+            "TOOBIG a transaction across shards that changes functions or flushes scripts "
+            "makes too many changes in shard 0: nothing was changed, send that command separately");
+}
+
+bool eval_script_exists(struct eval *eval, const char *sha)
+{
+    if (eval->write_set != NULL) {
+        const struct eval_job *state = eval_job_of(eval);
+        if (find_used(state->scripts, sha, (struct slice){0}) != NULL) return true;
+        if (state->flushes_scripts) return false;
+    }
+    return scripts_find(eval, sha).exists;
+}
+
 void eval_script_store_all(struct eval_job *state)
 {
     const struct used_script *used = NULL;
+    if (state->flushes_scripts) scripts_flush(state->write_set.job);
     for (uint64_t at = 0; (used = used_at(state->scripts, at)) != NULL; at++) {
         store_script(state->write_set.job, used->which,
                      &(struct eval_script){.call.sha = used->sha, .text = used->text});

@@ -48,5 +48,11 @@ void eval_script_close_job(struct eval_job *state, bool is_final);
 
 /* False if no script is running. */
 bool eval_script_kill(struct shard *shard);
+/* Executes @part, which changes functions or flushes scripts, in a distributed job of shard 0. */
+void eval_script_change_in_job(struct eval *part);
+/* Call once the write set is prepared. Ends the job if such a change cannot be committed with it. */
+void eval_script_check_size(const struct eval_job *state);
+/* True if the script is stored, as @eval sees it: a job loads and flushes scripts only at its commit. */
+bool eval_script_exists(struct eval *eval, const char *sha);
 
 #endif

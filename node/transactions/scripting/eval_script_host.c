@@ -51,7 +51,8 @@ static bool work(struct eval_script_run *run, uint64_t units)
         return run->whole->whole == NULL || may_continue(run);
     }
     work_charge_units(&shard->work, units < INT32_MAX ? units : INT32_MAX);
-    if (run->is_unsliced && shard->work.work_left < WORK_TRANSACTION_UNITS - HEAVY_UNITS) {
+    if (run->is_unsliced && run->whole->write_set == NULL &&
+        shard->work.work_left < WORK_TRANSACTION_UNITS - HEAVY_UNITS) {
         if (shard->rest_ms == 0) shard->heavy_ms = run->whole->core->now_ms;
         if (shard->rest_ms != 0) {
             run->whole->session->head.task.is_heavy = true;
