@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """A client-side cache is invalidated by the time that a write through the same node is answered."""
 
+import itertools
 import unittest
 
 import harness
 from harness import Cluster
-from sharding import ShardedCluster
+from sharding import PATIENT, ShardedCluster
 
 INVALIDATE = b">2\r\n$10\r\ninvalidate\r\n"
 INVALIDATE_ALL = INVALIDATE + b"_\r\n"
@@ -22,6 +23,14 @@ def exchange(client, request, end):
         assert more, "the server closed the connection"
         received += more
     return received[:received.index(end)]
+
+
+def receive_until(client, received, *ends):
+    while not any(end in received for end in ends):
+        more = client.socket.recv(65536)
+        assert more, "the server closed the connection"
+        received += more
+    return received
 
 
 def fill(client):
@@ -78,6 +87,24 @@ class Caching(unittest.TestCase):
                 for key in "undeclared", "declared":
                     cluster.leader().call("SET", key, 1)
                 self.assertEqual([listener.read()[2] for _ in range(2)], [[b"undeclared"], [b"declared"]])
+
+
+class Shards(unittest.TestCase):
+    def test_a_script_tracks_its_undeclared_keys_in_every_shard_and_through_every_node(self):
+        keys = "b", "c", "a"  # One in each shard.
+        with ShardedCluster(3, 3, [0], **PATIENT) as cluster, cluster.nodes[0].client(90) as writer:
+            cluster.lead(*cluster.nodes)
+            for number, (node, first, other) in enumerate(itertools.product(cluster.nodes, keys, keys)):
+                pointer, target = f"{{{first}}}pointer{number}", f"{{{other}}}target{number}"
+                writer.call("MSET", pointer, target, target, "cached")
+                with self.subTest(node=node.name, first=first, other=other), node.client(30) as reader:
+                    exchange(reader, b"HELLO 3\r\nCLIENT TRACKING ON\r\nPING\r\n", b"+PONG\r\n")
+                    script = "return redis.call('GET', redis.call('GET', KEYS[1]))"
+                    reader.send("EVAL_RO" if number % 2 else "EVAL", script, 1, pointer)
+                    # Only an invalidation behind the reply removes that from the cache.
+                    later = receive_until(reader, b"", b"cached").partition(b"cached")[2]
+                    writer.call("SET", target, "changed")
+                    receive_until(reader, later, target.encode(), INVALIDATE_ALL)
 
 
 class BusyListener(unittest.TestCase):
