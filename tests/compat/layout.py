@@ -1,6 +1,7 @@
 """layout.py - the cluster that an application is tested on. With TEST_SPLIT=1, its databases are split over three shards."""
 
 import os
+import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
@@ -23,6 +24,20 @@ class SplitCluster(ShardedCluster):
     def other_replica(self, shard):
         names = sorted(set(self.shards()[shard]["replicas"]) - {self.nodes[0].name})
         return names[(shard - 1) % len(names)]
+
+
+def await_statistics(node):
+    """Waits until the node's INFO includes all that its shards have counted so far."""
+    def marks():
+        return sum(map(int, re.findall(rb"cmdstat_slowlog\|len:calls=(\d+)", node.call("INFO", "commandstats"))))
+    if not IS_SPLIT:
+        return
+    wanted = marks() + SHARDS
+    for shard in range(SHARDS):
+        with node.client() as client:
+            client.call("KV.ROUTE", shard)
+            client.call("SLOWLOG", "LEN")
+    harness.wait_until("the shards have reported", lambda: marks() == wanted)
 
 
 def new_cluster(databases=(0,), count=3, **options):

@@ -31,7 +31,7 @@ import balancer  # noqa: E402
 import clients  # noqa: E402
 import harness  # noqa: E402
 from harness import wait_until  # noqa: E402
-from layout import IS_SPLIT, SHARDS, new_cluster  # noqa: E402
+from layout import IS_SPLIT, SHARDS, await_statistics, new_cluster  # noqa: E402
 
 PYTHON = "environment/bin/python"
 MOVE_PAUSE_SECONDS = 0.3
@@ -108,6 +108,8 @@ def moving(cluster, nodes):
 
 
 def scripts_missed(nodes):
+    for node in nodes:
+        await_statistics(node)
     return [re.findall(rb"errorstat_NOSCRIPT:count=(\d+)", node.call("INFO", "errorstats")) for node in nodes]
 
 

@@ -11,7 +11,7 @@ import unittest
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
 import harness  # noqa: E402
-from layout import new_cluster  # noqa: E402
+from layout import IS_SPLIT, new_cluster  # noqa: E402
 
 
 def run(*arguments, stdin=None):
@@ -108,11 +108,13 @@ class RedisCli(unittest.TestCase):
 @unittest.skipUnless(shutil.which("redis-benchmark"), "redis-benchmark is not installed")
 class RedisBenchmark(unittest.TestCase):
     def test_it_runs_against_leader_and_follower(self):
+        # Across shards, the MSETs of one key run one at a time.
+        requests, keys = ("1000", "1000000") if IS_SPLIT else ("5000", "1000")
         with new_cluster() as cluster:
             for node in (cluster.leader(), cluster.followers()[0]):
                 for pipeline in ("1", "16"):
-                    done = run("redis-benchmark", "-p", str(node.client_port), "-t", "ping,set,get,incr,mset", "-n", "5000",
-                               "-c", "20", "-P", pipeline, "-d", "64", "-r", "1000", "-q")
+                    done = run("redis-benchmark", "-p", str(node.client_port), "-t", "ping,set,get,incr,mset", "-n", requests,
+                               "-c", "20", "-P", pipeline, "-d", "64", "-r", keys, "-q")
                     self.assertEqual(0, done.returncode, done.stderr + done.stdout)
                     self.assertNotIn("error", (done.stdout + done.stderr).lower())
                     rates = re.findall(r"^(\w+)[^:\n]*: ([\d.]+) requests per second", done.stdout.replace("\r", "\n"), re.M)

@@ -37,7 +37,8 @@ async function openIoredis(version) {
       const own = make();
       own.on('error', () => {});
       if (face === 'cluster') await new Promise((resolve) => own.once('ready', resolve));
-      const one = face === 'cluster' ? own.nodes('master')[0] : own;
+      const [owner] = face === 'cluster' ? own.slots[await own.cluster('KEYSLOT', key)] : [];
+      const one = owner ? own.nodes('master').find(({ options }) => owner.endsWith(`:${options.port}`)) : own;
       await one.watch(key);
       await change();
       const reply = await one.multi([['set', key, 'lost']]).exec();
