@@ -166,6 +166,16 @@ class Whole(Scenarios, BloomTest):
         output = self.kvctl(self.source, "import", self.file, code=REFUSED)
         self.assertEqual([], [name for name in values if name not in output], output)
 
+    def test_only_a_lowered_max_value_keeps_a_filter_out(self):
+        expected = self.fill()
+        self.report(self.source, "export", self.file)
+        target, theirs = self.connect(Cluster(1, max_value="1mb"))
+        self.assertIn("Bloom filter that exceeds", self.kvctl(target, "import", self.file, code=REFUSED))
+        self.assert_keys({name: value for name, value in expected.items() if name[1] != b"large"}, theirs)
+        target, theirs = self.connect(Cluster(1, string_chunk_size=0))
+        self.kvctl(target, "import", self.file)
+        self.assert_keys(expected, theirs)
+
     def test_feeds_history_and_ranges_show_the_type_and_never_the_bytes(self):
         def rows(*arguments):
             return [json.loads(line) for line in self.kvctl(self.source, "-o", "json", *arguments).splitlines()]

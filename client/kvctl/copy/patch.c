@@ -271,7 +271,7 @@ static bool patch_filter(const struct patch *patch)
     struct bloom bloom = {.layers = &layers};
     const bool is_patched = patch->target->is_cluster &&
                             dataset_bloom_parameters(&patch->collection, &bloom) &&
-                            target_accepts_string(patch->target, bloom.size);
+                            target_filter_error(patch->target, bloom.size) == NULL;
     if (is_patched) {
         struct journal_cursor cursor = patch_changes(patch, ELEMENT_POSITION, NULL);
         target_add_filter_header(patch->target, patch->key, &bloom, true);

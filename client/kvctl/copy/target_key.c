@@ -56,8 +56,7 @@ static void summarize_filter(struct target *target, struct rdb_reader *reader,
         summary->size += extent.bytes.size;
     summary->count = filter.bloom.item_count;
     buf_close(&layers);
-    if (reader->status == RDB_OK && !target_accepts_string(target, filter.bloom.size))
-        summary->error = TOO_LONG;
+    if (reader->status == RDB_OK) summary->error = target_filter_error(target, filter.bloom.size);
 }
 
 static void summarize_stream(struct ctl_import *import, struct rdb_reader *reader,
