@@ -129,6 +129,13 @@ void merge_add(struct merge *merge, struct slice reply)
         if (merge->error.size == 0) buf_append(&merge->error, reply.data, reply.size);
     } else if (merge_has_coverage(merge->kind)) {
         add_covered(merge, &reader);
+    } else if (merge->kind == MERGE_KILL) {
+        /* Replies to FUNCTION STATS differ only in the running function, which makes one longer. */
+        if (reply.size > merge->keys.size) {
+            merge->keys.size = 0;
+            buf_append(&merge->keys, reply.data, reply.size);
+        }
+        merge->reply_count++;
     } else {
         if (merge->kind == MERGE_WAITAOF && reply_read_number(&reader, RESP_ARRAY) == 2)
             keep_least(merge, 1, reply_read_number(&reader, RESP_INT));
@@ -185,6 +192,7 @@ void merge_reply(const struct merge *merge, int protocol, struct buf *out)
         if (merge->keys.size == 0) resp_put_null(out, protocol);
         buf_append(out, merge->keys.data, merge->keys.size);
         break;
+    case MERGE_KILL: buf_append(out, merge->keys.data, merge->keys.size); break;
     case MERGE_WAIT: resp_put_int(out, (int64_t)merge->least[0]); break;
     case MERGE_WAITAOF:
         resp_put_array(out, 2);
