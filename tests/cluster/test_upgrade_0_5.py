@@ -6,6 +6,7 @@ import os
 import pathlib
 import secrets
 import shutil
+import unittest
 
 import data
 import harness
@@ -18,6 +19,7 @@ from sharding import PATIENT, ShardedCluster
 from test_upgrade import TODAY, RollingUpgrade, addresses, build_release, kvctl, replace
 
 RELEASE_0_5 = os.path.join(harness.TOP, "build/release-0.5/bin")
+REDISBLOOM_RDB = os.path.join(harness.TOP, "tests/fuzz/corpus/rdb/file-of-redisbloom")
 
 
 def setUpModule():
@@ -27,6 +29,26 @@ def setUpModule():
 class Unsharded(RollingUpgrade):
     def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
         self.upgrade_in_use(RELEASE_0_5)
+
+
+class BloomFilters(unittest.TestCase):
+    def test_filters_are_rejected_and_skipped_until_the_upgrade_is_finalized(self):
+        def expect_skipped():
+            done = cluster.kvctl("import", REDISBLOOM_RDB)
+            self.assertEqual(4, done.stderr.count("it is a Bloom filter; upgrade all nodes"), done.stderr)
+            self.assertEqual([b"older"], node.call("KEYS", "*"))
+
+        cluster = self.enterContext(harness.Cluster(1, start=False))
+        node = cluster.nodes[0]
+        node.bin = RELEASE_0_5
+        node.start().wait_serving().call("SET", "older", 1)
+        expect_skipped()
+        replace(node, TODAY)
+        expect_skipped()
+        self.assertRaisesRegex(harness.ReplyError, "upgrade finalize", node.call, "BF.ADD", "k", "a")
+        self.assertEqual(0, cluster.kvctl("upgrade", "finalize", "--yes").returncode)
+        cluster.kvctl("import", REDISBLOOM_RDB)
+        self.assertEqual([1, 0], node.call("BF.MEXISTS", "sparse", "a", "c"))
 
 
 class Sharded(RollingUpgrade):
