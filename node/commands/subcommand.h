@@ -25,7 +25,7 @@ enum subcommand_flag {
     SUBCOMMAND_CORE_0 = 1 << 9,
     SUBCOMMAND_OF_REPLICA = 1 << 10, /* As ROUTING_REPLICA. */
     SUBCOMMAND_GLOBAL = 1 << 11,     /* As ROUTING_GLOBAL. */
-    SUBCOMMAND_KILLS = 1 << 12,      /* It goes to all shards, with MERGE_KILL. */
+    SUBCOMMAND_ON_SCRIPTS = 1 << 12, /* On the running ones, so in all shards, with MERGE_KILL. */
     SUBCOMMAND_RUNS_AHEAD = 1 << 19, /* As TRAIT_RUNS_AHEAD. */
     /* What it changes. */
     SUBCOMMAND_CHANGES_USERS = 1 << 13,

@@ -104,6 +104,18 @@ class NodeState(Case):
         reset = "return {redis.call('slowlog', 'len'), redis.call('slowlog', 'reset'), redis.call('slowlog', 'len')}"
         self.assertEqual(client.call("EVAL", reset, 1, KEYS[1]), [slow_count, "OK", 0])
 
+    def test_function_stats_shows_the_function_of_any_shard(self):
+        cluster = self.enterContext(ShardedCluster(1, 3, [0], script_time_limit=60_000, **PATIENT))
+        client, runner = (self.connect(cluster.nodes[0]) for _ in range(2))
+        client.call("FUNCTION", "LOAD", "#!lua name=slow\nredis.register_function('spin', function() while true do end end)")
+        for key in KEYS:
+            self.assertIsNone(client.call("FUNCTION", "STATS")[1])
+            runner.send("FCALL", "spin", 1, key)
+            running = wait_until("the function is shown", lambda: client.call("FUNCTION", "STATS")[1])
+            self.assertEqual(running[3], [b"FCALL", b"spin", b"1", key.encode()])
+            client.call("FUNCTION", "KILL")
+            self.assertRegex(str(runner.read()), "killed")
+
     def test_a_kill_counts_once_and_fails_only_if_no_shard_runs_a_script(self):
         cluster = self.enterContext(ShardedCluster(1, 3, [0], script_time_limit=60_000, **PATIENT))
         client, runner = (self.connect(cluster.nodes[0]) for _ in range(2))

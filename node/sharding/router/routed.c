@@ -246,7 +246,8 @@ static void note_gathered(struct core *core, struct slice slots)
 void routed_note_copy(struct core *core, const struct session *session, const struct call *call)
 {
     const struct command *command = call->command;
-    if (session->client.is_split || (routed_is_gather(session) && call_has(call, SUBCOMMAND_KILLS)))
+    if (session->client.is_split ||
+        (routed_is_gather(session) && call_has(call, SUBCOMMAND_ON_SCRIPTS)))
         core->outcome |= OUTCOME_GATHERED | OUTCOME_SECONDARY;
     if (command->merge == MERGE_NONE) return;
     if (merge_is_wait(command->merge) && core->shard->id != 0) core->outcome |= OUTCOME_SECONDARY;

@@ -165,7 +165,8 @@ static NOINLINE struct target of_other(const struct router *router, const struct
     if (command->query == QUERY_POINT && call->count == 4 && token_is_text(call->args[3]))
         return of_key(router, TARGET_REVISION, database, call->args[1]);
     if (target_first_key(call, &key)) return of_key(router, TARGET_KEY, database, key);
-    const enum merge_kind merge = call_has(call, SUBCOMMAND_KILLS) ? MERGE_KILL : command->merge;
+    const enum merge_kind merge = call_has(call, SUBCOMMAND_ON_SCRIPTS) ? MERGE_KILL
+                                                                        : command->merge;
     /* A flush is a transaction, except that Cluster clients send FLUSHDB to each master. */
     if (merge == MERGE_FLUSHALL || (merge == MERGE_FLUSHDB && session->mode != CLIENT_MODE_CLUSTER))
         return of_database(call, database);

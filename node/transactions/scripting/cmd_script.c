@@ -142,7 +142,7 @@ void cmd_evalsha(struct eval *eval)
     const bool is_sha = read_sha(eval->args[1], sha);
     if (is_sha && !read_call(eval, &script.call)) return;
     if (is_sha) admit_lock_script(eval, &script);
-    if (is_sha && (eval_script_is_pending(eval, sha) || scripts_find(eval, sha).exists)) {
+    if (is_sha && eval_script_exists(eval, sha)) {
         scripts_use(eval->core, sha);
         eval_script_run(eval, &script);
     } else if (is_sha && lock_scripts_find(sha) != NULL) {
@@ -158,7 +158,7 @@ void cmd_evalsha(struct eval *eval)
 
 static bool exists(struct eval *eval, const char *sha)
 {
-    return lock_scripts_find(sha) != NULL || scripts_find(eval, sha).exists;
+    return lock_scripts_find(sha) != NULL || eval_script_exists(eval, sha);
 }
 
 /* False after an error reply, or if eval.overflows is set. */

@@ -425,12 +425,6 @@ static void note_used(struct eval_script_job *scripts, const struct eval_script 
     buf_append(scripts->used, &used, sizeof used);
 }
 
-bool eval_script_is_pending(const struct eval *eval, const char *sha)
-{
-    return eval->write_set != NULL &&
-           find_used(eval_job_of(eval)->scripts, sha, (struct slice){0}) != NULL;
-}
-
 /* Once FUNCTION LOAD or DELETE is acknowledged, the old code must not change anything. */
 bool eval_script_is_replaced(struct eval_job *state)
 {

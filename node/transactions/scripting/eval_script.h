@@ -39,8 +39,6 @@ bool eval_script_load(struct eval *eval, const char *sha, struct slice text, str
 void eval_script_open_job(struct eval_job *state);
 /* SCRIPT LOAD as a part of a job. */
 void eval_script_load_at_commit(struct eval *eval);
-/* True if the job of @eval, if any, will store the script @sha. */
-bool eval_script_is_pending(const struct eval *eval, const char *sha);
 /* True if a function that the job has called was replaced or deleted since. */
 bool eval_script_is_replaced(struct eval_job *state);
 void eval_script_store_all(struct eval_job *state);
