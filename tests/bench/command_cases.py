@@ -324,8 +324,8 @@ JSON = Dataset("json", 20, lambda n: [["JSON.SET", "k", "$", document(n)]], [
     write_all("JSON.CLEAR k $.owner.n$i", before="JSON.SET k $.owner.n$i 1"),
 ])
 
-BLOOM = Dataset("bloom", 10_000, lambda n: [
-    ["BF.RESERVE", "k", "0.0001", 100_000 + 4 * n], *fill("BF.MADD k", n, lambda at: [member(at)]),
+BLOOM = Dataset("bloom", 100, lambda n: [
+    ["BF.RESERVE", "k", "0.0001", 2000 + 4 * n], *fill("BF.MADD k", n, lambda at: [member(at)]),
 ], [
     *each(read, "BF.EXISTS k $m | BF.MEXISTS k $m $u | BF.CARD k | BF.DEBUG k | BF.INFO k | BF.SCANDUMP k 0"),
     *each(write, "BF.ADD k new$u | BF.MADD k a$u b$u | BF.INSERT k ITEMS c$u | BF.LOADCHUNK k 200 $v"),

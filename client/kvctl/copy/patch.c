@@ -2,6 +2,7 @@
 
 #include "client/kvctl/backup/dataset_order.h"
 #include "client/kvctl/copy/dataset_bloom.h"
+#include "client/kvctl/copy/target_bloom.h"
 #include "node/types/hll.h"
 #include "storage/format/string_chunk.h"
 

@@ -57,13 +57,6 @@ struct target_batch {
 };
 
 /* To initialize, set import, and either is_cluster or url. */
-enum target_filters {
-    TARGET_FILTERS_UNKNOWN,
-    TARGET_FILTERS_NONE,
-    TARGET_FILTERS_SMALL, /* Up to max-value. */
-    TARGET_FILTERS_ALL,
-};
-
 struct target {
     struct ctl_import *import; /* Holds the sticky failure. */
     bool is_cluster;
@@ -95,8 +88,8 @@ struct target {
     bool has_cheap_ranges; /* SETRANGE does not rewrite the whole string. */
     /* Whether a string can grow beyond import.value_size_max. */
     enum { TARGET_LONG_UNKNOWN, TARGET_LONG_ACCEPTED, TARGET_LONG_REJECTED } long_strings;
-    enum target_filters filters; /* The Bloom filters that it accepts. */
-    uint32_t databases;          /* A bit for each one that can be selected. */
+    uint8_t filters;          /* enum target_filters (target_bloom.h) */
+    uint32_t databases;       /* A bit for each one that can be selected. */
     struct slot_rules *rules; /* By database, when it was opened; NULL: the target is no cluster. */
     int64_t skew_ms;          /* The target's clock minus the local clock. */
     /* Why the target no longer matches the commands sent. Until target_claim(), all commands are dropped. */
@@ -283,20 +276,6 @@ void target_add_release(struct target *target, struct slice key, struct slice gr
                         struct stream_id id, uint64_t delivery_count);
 void target_add_settings(struct target *target, struct slice key, uint64_t duration_s,
                          uint64_t record_max);
-
-/* ---- target_bloom.c -------------------------------------------------------------------------- */
-
-struct bloom;
-/* Returns why the target cannot store a filter with @size bytes of bits, or NULL. It may be asked, with a temporary
- * key. */
-const char *target_filter_error(struct target *target, uint64_t size);
-/* Builds the valid Bloom filter @value as target.partial. */
-void target_build_filter(struct target *target, const struct rdb_value *value);
-/* Creates a filter, or, if it @updates one, sets its counts and adds layers. Only a cluster can do the latter. */
-void target_add_filter_header(struct target *target, struct slice key, const struct bloom *bloom,
-                              bool updates);
-/* @extent is within one layer, and has an offset as in struct bloom_layer. */
-void target_add_filter_bits(struct target *target, struct slice key, struct rdb_extent extent);
 
 /* ---- target_string.c ------------------------------------------------------------------------- */
 

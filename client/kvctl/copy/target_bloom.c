@@ -1,7 +1,4 @@
-/* Asks a target whether it stores Bloom filters, and writes one in pieces. */
-#include "client/kvctl/copy/target.h"
-
-#include "node/types/rdb_bloom.h"
+#include "client/kvctl/copy/target_bloom.h"
 
 /* The answer depends on the cluster version and on the default of max-value, so only an attempt shows it. Any other
  * error is left to the command that writes a real filter. */

@@ -2,8 +2,8 @@
 #include "client/kvctl/copy/target.h"
 
 #include "client/kvctl/copy/guard.h"
+#include "client/kvctl/copy/target_bloom.h"
 #include "node/types/bitmap.h"
-#include "node/types/rdb_bloom.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
 #include "storage/format/reserved.h"
