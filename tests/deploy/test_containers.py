@@ -3,9 +3,11 @@
 
 The image has the programs under test. With --long it is built by deploy/Dockerfile from the sources, in some minutes."""
 
+import contextlib
 import json
 import os
 import re
+import shutil
 import ssl
 import sys
 import time
@@ -13,6 +15,7 @@ import unittest
 from pathlib import Path
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat"))
 
 import tools  # noqa: I001 - it finds the others
 
@@ -21,11 +24,14 @@ import checkout
 import harness
 import pages
 from engine import COMPOSE, Engine
-from harness import Client
+from harness import Client, ReplyError
+from reference import Redis
 from s3 import S3, serve
 
 IMAGE = "flashkv-test"
 DEV_IMAGE = "flashkv-test-dev"
+GO = ("go", "go")
+REDIS_USER = 999  # In the image of Redis, too.
 BASE = "debian:13-slim"
 NODES = ("node1", "node2", "node3")
 SIZE_MAX = 38e6  # Without --long, the image has Debian's libcurl, whose libraries take about a third.
@@ -288,6 +294,104 @@ class Containers(unittest.TestCase):
         up()
         self.assertEqual(services, [call(service, "get", "k") for service in services])
 
+    # ---- the launchers of Redis ----
+
+    def docker(self, *words):
+        return self.engine.run("docker", *map(str, words)).stdout.strip()
+
+    def network(self):
+        """Its published ports are on loopback."""
+        name = f"{DEV_IMAGE}-{harness.free_port()}"
+        self.docker("network", "create", "--opt", "com.docker.network.bridge.host_binding_ipv4=127.0.0.1", name)
+        self.addCleanup(self.docker, "network", "rm", name)
+        return name
+
+    def volume(self, owner=0):
+        path = Path(harness.work_directory())
+        os.chown(path, owner, owner)
+        return path
+
+    @contextlib.contextmanager
+    def dev(self, volume, *options, command=()):
+        """Runs the development image until a clean stop. Gives a client from outside, and the server's user."""
+        port = harness.free_port()
+        name = self.docker("run", "--detach", "--network", self.network(), "--publish", f"127.0.0.1:{port}:6379",
+                           "--volume", f"{volume}:/data", *options, DEV_IMAGE, *command)
+
+        def log():
+            done = self.engine.run("docker", "logs", name)
+            return done.stdout + done.stderr
+
+        def is_ready():
+            self.assertEqual("true", self.docker("inspect", "--format", "{{.State.Running}}", name), log())
+            return "Ready to accept connections" in log()
+
+        try:
+            harness.wait_until("the server is ready", is_ready, 60, 0.2)
+            processes = [line.split() for line in self.docker("top", name, "-o", "pid,uid,comm").splitlines()]
+            with Client(port, 20) as client:
+                yield client, next(int(user) for _, user, program in processes if program == "redis-server")
+            self.docker("stop", name)
+            self.assertEqual("0", self.docker("inspect", "--format", "{{.State.ExitCode}}", name), log())
+        finally:
+            self.docker("rm", "--force", "--volumes", name)
+
+    def test_testcontainers_for_go(self):
+        folder = Path(self.folder, "testcontainers")
+        shutil.copytree(os.path.join(harness.TOP, "tests", "deploy", "testcontainers"), folder)
+        self.engine.run(tools.program(*GO), "build", "-mod=readonly", "-o", "driver", ".", cwd=folder, seconds=900, environment={
+            "GOFLAGS": "-modcacherw", "CGO_ENABLED": "0", "GOMODCACHE": os.path.join(harness.TOP, "build", "compat", "go-modules")})
+        (folder / "redis.conf").write_text('maxmemory 64mb\nrename-command FLUSHALL ""\n')
+        # Its reaper is an image from a registry.
+        done = self.engine.run(str(folder / "driver"), DEV_IMAGE, self.network(), str(folder / "redis.conf"), seconds=300,
+                               environment={"TESTCONTAINERS_RYUK_DISABLED": "true", "TESTCONTAINERS_HOST_OVERRIDE": "localhost"})
+        self.assertEqual(["port 6379", "save 10 1", "loglevel verbose", f"maxmemory {64 << 20}", "tls-port 6379"],
+                         done.stdout.splitlines())
+
+    def test_a_volume_with_an_fs_group(self):
+        """Before each start, the kubelet gives all files to that group, with write access."""
+        volume = self.volume()
+        for starts in (1, 2, 3):
+            self.engine.run("sh", "-c", "chgrp -R 2000 . && chmod -R g+rw . && find . -type d -exec chmod g+xs {} +", cwd=volume)
+            with self.dev(volume, "--user", "1001:1001", "--group-add", 2000, "--cap-drop", "ALL", "--read-only") as (client, user):
+                self.assertEqual((starts, 1001, "OK"), (client.call("INCR", "starts"), user, client.call("SAVE")))
+
+    def test_the_command_changes_to_a_shell_and_back(self):
+        volume, shell = self.volume(), ("sh", "-c", "redis-server --appendonly yes")
+        for starts, command in enumerate((shell[2].split(), shell, shell[2].split()), 1):
+            with self.dev(volume, command=command) as (client, user):
+                self.assertEqual((starts, REDIS_USER, "OK"), (client.call("INCR", "starts"), user, client.call("SAVE")))
+
+    def test_passwords_in_the_environment(self):
+        for variable, command in (("REDIS_ARGS=--requirepass secret", ("redis-stack-server",)), ("REDIS_PASSWORD=secret", ()),
+                                  ("REDIS_PASSWORD=secret", ("sh", "-c", "redis-server"))):
+            with self.subTest(variable), self.dev(self.volume(), "--env", variable, command=command) as (client, _):
+                self.assertRaisesRegex(ReplyError, "NOAUTH", client.call, "SET", "a", 1)
+                self.assertEqual(["OK"] * 3, client.pipeline([("AUTH", "secret"), ("SET", "a", 1), ("SAVE",)]))
+
+    def test_a_mounted_project_keeps_its_owner(self):
+        volume = self.volume(1234)
+        (volume / "Makefile").write_text("")
+        with self.dev(volume) as (client, user):
+            self.assertEqual((1234, "OK"), (user, client.call("SAVE")))
+        self.assertEqual((1234, 0), (volume.stat().st_uid, (volume / "Makefile").stat().st_uid))
+
+    def test_the_switch_from_a_volume_of_redis_and_back(self):
+        for flags in (("--save", "60", "1"), ("--appendonly", "yes")):
+            with self.subTest(flags):
+                volume = self.volume()
+                with Redis("7.4", ("--dir", volume, *flags)) as redis, Client(redis.port, 20) as client:
+                    client.pipeline([("SET", "starts", 10), ("HSET", "user", "name", "Ann"), ("SAVE",), ("INCR", "starts")])
+                    redis.process.terminate()
+                    redis.process.wait(30)
+                self.engine.run("chown", "-R", f"{REDIS_USER}:{REDIS_USER}", str(volume))
+                for starts in (12, 13):
+                    with self.dev(volume, command=(*flags, "--rename-command", "CONFIG", "")) as (client, _):
+                        self.assertEqual([starts, b"Ann", "OK"],
+                                         client.pipeline([("INCR", "starts"), ("HGET", "user", "name"), ("SAVE",)]))
+                with Redis("7.4", ("--dir", volume)) as redis, Client(redis.port, 20) as client:
+                    self.assertEqual(b"13", client.call("GET", "starts"))
+
     # ---- compose ----
 
     def test_the_backup_profile(self):
@@ -445,4 +549,5 @@ class Containers(unittest.TestCase):
 
 if __name__ == "__main__":
     tools.fetch(*COMPOSE)
+    tools.fetch(*GO)
     harness.main()

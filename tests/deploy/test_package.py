@@ -319,5 +319,43 @@ class Packages(unittest.TestCase):
         self.assertEqual("remove replace\n", root.run("zsh -f complete.zsh"))
 
 
+class DebiansRedisUnit(unittest.TestCase):
+    """The programs under test replace Debian's redis-server, as docs/reference/redis-server.md says."""
+
+    def test_it_serves_saves_and_restarts_with_the_data_of_redis(self):
+        root = Root(harness.work_directory())
+        self.addCleanup(root.close)
+        if not root.exists("/lib/systemd/system/redis-server.service"):
+            root.run("apt-get install redis-server")
+        for program in ("kvnode", "kvctl"):
+            shutil.copy(os.path.join(harness.BIN, program), root.path + "/usr/bin/")
+        root.run("cd /etc/redis && echo 'user app on >secret' >users.acl && chown redis: users.acl"
+                 " && echo aclfile $PWD/users.acl >>redis.conf && rm -rf /var/lib/redis/*")
+        systemd = self.enterContext(Systemd(root))
+
+        def ask(command):
+            return systemd.run(f"redis-cli {command}").strip()
+
+        systemd.run("systemctl start redis-server && redis-cli set starts 1")
+        systemd.run(pages.commands("Debian's service", "../reference/redis-server")[0])
+        self.assertIn("flashkv", ask("info server"))
+        self.assertEqual("2", ask("incr starts"))
+        self.assertIn("Seccomp:\t2", systemd.run(f"cat /proc/{systemd.show('redis-server', 'MainPID')}/status"))
+        self.assertIn("WRONGPASS", ask("auth app wrong"))
+        self.assertEqual(["OK", "OK"], [ask("acl setuser other"), ask("acl save")])
+        self.assertIn("user other", root.read("/etc/redis/users.acl"))
+
+        ask("set marker written-by-bgsave")
+        self.assertEqual("Background saving started", ask("bgsave"))
+        wait_until("the save has ended", lambda: "rdb_bgsave_in_progress:0" in ask("info persistence"), 60, 0.2)
+        self.assertIn("rdb_last_bgsave_status:ok", ask("info persistence"))
+        systemd.run("grep -q written-by-bgsave /var/lib/redis/dump.rdb")
+        self.assertEqual("0", systemd.show("redis-server", "NRestarts"))
+        systemd.run("systemctl restart redis-server")
+        self.assertEqual("3", ask("incr starts"))
+        systemd.run("systemctl stop redis-server")
+        self.assertEqual("success", systemd.show("redis-server", "Result"))
+
+
 if __name__ == "__main__":
     harness.main()
