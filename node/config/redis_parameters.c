@@ -58,9 +58,10 @@ bool redis_parameters_is_ignored(const struct config *config, struct slice name)
 {
     const struct redis_directive *directive = find(name).directive;
     if (directive == NULL) return false;
-    return is_ignored(directive->kind) || directive->kind == DIRECTIVE_APPEND_ONLY ||
+    return is_ignored(directive->kind) ||
            (!config->is_redis_server &&
-            (directive->kind == DIRECTIVE_SAVE || directive->kind == DIRECTIVE_SHUTDOWN));
+            (directive->kind == DIRECTIVE_APPEND_ONLY || directive->kind == DIRECTIVE_SAVE ||
+             directive->kind == DIRECTIVE_SHUTDOWN));
 }
 
 bool redis_parameters_is_secret(struct slice name)
@@ -376,7 +377,7 @@ void redis_parameters_note(const struct config *config, struct buf *values, cons
 
 /* ---- SET --------------------------------------------------------------------------------------------------- */
 
-static bool is_temporary(const struct buf *values)
+bool redis_parameters_is_temporary(const struct buf *values)
 {
     const char *appendonly = redis_parameters_recall(values, "appendonly");
     return appendonly != NULL && strcmp(appendonly, "no") == 0;
@@ -384,8 +385,7 @@ static bool is_temporary(const struct buf *values)
 
 /* Returns why the node cannot go from @before to the different, valid @value, or NULL. @after has that value. */
 static const char *refusal(const struct config *before, const struct redis_conf *after,
-                           const struct buf *values, const struct redis_directive *directive,
-                           struct slice value)
+                           const struct redis_directive *directive, struct slice value)
 {
     const enum redis_directive_kind kind = directive->kind;
     const bool is_cluster = !before->is_redis_server;
@@ -395,8 +395,6 @@ static const char *refusal(const struct config *before, const struct redis_conf 
         (after->config->rejects_tls_1_2 != before->rejects_tls_1_2 ||
          after->config->rejects_tls_1_3 != before->rejects_tls_1_3))
         return is_cluster ? "a cluster accepts TLS 1.2 and 1.3" : IMMUTABLE_TEXT;
-    if (is_temporary(values) && !redis_conf_is_temporary(after))
-        return "this server was started without persistence: restart it with save or appendonly";
     if (!is_cluster) return NULL;
 
     if (kind == DIRECTIVE_PROTECTED_MODE)
@@ -408,15 +406,17 @@ static const char *refusal(const struct config *before, const struct redis_conf 
 }
 
 /* Validates @value as a line of redis.conf, and applies it to @config. */
-static enum err change(struct config *config, const struct buf *values,
-                       const struct parameter *parameter, struct slice value, char *message)
+static enum err change(struct config *config, struct buf *values, const struct parameter *parameter,
+                       struct slice value, char *message)
 {
     struct config *before = mem_copy(config, sizeof *config);
     struct redis_conf *conf = mem_zero(sizeof *conf);
     conf->config = config;
     enum err err = redis_conf_set(conf, parameter->name, value, message);
-    const char *why = err == OK ? refusal(before, conf, values, parameter->directive, value) : NULL;
+    const char *why = err == OK ? refusal(before, conf, parameter->directive, value) : NULL;
     if (why != NULL) err = err_say(ERR_INVALID, message, "%s", why);
+    if (err == OK && !redis_conf_is_temporary(conf))
+        redis_parameters_report(values, "appendonly", "yes");
     redis_conf_close(conf);
     mem_free(conf);
     mem_free(before);
@@ -468,6 +468,7 @@ void redis_parameters_commit(struct config *config, const struct config *changed
             config->public_listeners &= ~(1u << CONFIG_CLIENT | 1u << CONFIG_TLS_CLIENT);
     }
     /* The host reads these whenever it decides whether to save. */
-    if (config->redis != NULL && (kind == DIRECTIVE_SAVE || kind == DIRECTIVE_SHUTDOWN))
+    if (config->redis != NULL &&
+        (kind == DIRECTIVE_SAVE || kind == DIRECTIVE_SHUTDOWN || kind == DIRECTIVE_APPEND_ONLY))
         CHECK(redis_conf_set(config->redis, parameter.name, value, message) == OK);
 }

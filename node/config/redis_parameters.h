@@ -29,6 +29,10 @@ bool redis_parameters_is_secret(struct slice name);
  * capacity, it is lowered, and then points into @room. */
 struct slice redis_parameters_translate(struct slice name, struct slice *value, char room[24]);
 
+/* True if the data is to be deleted when the server stops. Once redis_parameters_set() has ended that, the caller must
+ * make the data permanent. */
+bool redis_parameters_is_temporary(const struct buf *values);
+
 /* The next three require redis_parameters_has(). */
 void redis_parameters_get(const struct config *config, const struct buf *values, struct slice name,
                           struct buf *out);

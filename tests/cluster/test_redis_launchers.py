@@ -89,6 +89,19 @@ class RenameCommand(Case):
         self.assertEqual([row and row[0] for row in server.call("COMMAND", "INFO", "flushall", "del", "remove")], [None, None, b"del"])
         self.assertEqual(server.call("COMMAND", "GETKEYS", "remove", "a"), [b"a"])
 
+    def test_saving_and_loading_need_no_command(self):
+        first = self.start()
+        kept = (b"auth", b"get", b"set", b"save")
+        flags = rename(*(word for row in first.call("COMMAND") if row[0] not in kept for word in (row[0].decode(), "")))
+        first.call("SET", "k", "loaded")
+        first.call("SAVE")
+        first.stop()
+        shutil.rmtree(self.dir / "flashkv-data")
+        with Client(self.start(*flags, "--requirepass", "a").port, 20) as client:
+            self.assertEqual(client.pipeline([("AUTH", "a"), ("GET", "k"), ("SET", "k", "saved"), ("SAVE",)]),
+                             ["OK", b"loaded", "OK", "OK"])
+        self.assertIn(b"saved", (self.dir / "dump.rdb").read_bytes())
+
     def test_mistakes_prevent_startup(self):
         self.assert_rejected("No such command in rename-command: flushal$", *rename("FLUSHAL", ""))
         self.assert_rejected("already exists", *rename("FLUSHALL", "get"))

@@ -77,6 +77,25 @@ class Parameters(Case):
             self.assertEqual({name: values.get(name) for name in given | expected}, given | expected)
             self.assertRegex(values["client-output-buffer-limit"], r"^normal \d+ 0 0 slave 1024 2000 3 pubsub \d+ 0 0$")
 
+    def test_asking_for_persistence_keeps_temporary_data(self):
+        for starts, change in enumerate((("appendonly", "yes"), ("save", "1 1")), 1):
+            server = self.start("--save", "")
+            server.call("CONFIG", "SET", "appendonly", "no", "save", "")
+            self.assertEqual(server.call("CONFIG", "GET", "appendonly")[1], b"no")
+            server.call("CONFIG", "SET", *change)
+            self.assertEqual((server.call("CONFIG", "GET", "appendonly")[1], server.call("INCR", "starts")), (b"yes", starts))
+            if change[0] == "save":
+                harness.wait_until("the save point has written the file", (self.dir / "dump.rdb").exists)
+            server.kill()
+        self.assertEqual(self.start().call("GET", "starts"), b"2")
+
+    def test_persistence_is_not_promised_in_a_read_only_directory(self):
+        self.drop_privileges()
+        (self.dir / "locked").mkdir(0o555)
+        with Client(self.start("--dir", "locked", "--save", "", TMPDIR=str(self.dir)).port, 20) as client:
+            self.assertRegex(set_one(client, "appendonly", "yes"), "not writable")
+            self.assertEqual(get(client, "appendonly"), {"appendonly": "no"})
+
     def test_protected_mode_changes_at_once(self):
         self.prefix = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && ip address add 192.0.2.1 dev lo && exec "$@"', "-"]
         if not harness.run_quiet(*self.prefix, "true"):

@@ -163,6 +163,7 @@ class WithoutFile(UsersCase):
         server.call("ACL", "SETUSER", "app", "-incr")
         self.assertRaisesRegex(ReplyError, "NOPERM", app.call, "INCR", "k")
         blocked.send("BLPOP", "list", 0)
+        wait_until("the client is blocked", lambda: b"blocked_clients:1\r" in server.call("INFO", "clients"))
         server.call("ACL", "DELUSER", "app")
         self.assertRaises(Lost, blocked.read)
         self.assertRaises(Lost, app.call, "GET", "k")
@@ -209,6 +210,18 @@ class StoredUsers(UsersCase):
         self.assertEqual(len(self.connect(server, "root").call("ACL", "USERS")), 43)
         self.assertNotIn("the data directory has", server.log.read_text())
         self.assertEqual(self.restart(server, *self.flags).call("ACL", "USERS"), [b"default"])
+
+    def test_a_restored_dump_does_not_remove_the_password(self):
+        (self.top / "other").mkdir()
+        other = self.start("--dir", self.top / "other")
+        other.call("SET", "k", "restored")
+        other.call("SAVE")
+        self.start(*self.flags).stop()
+        shutil.copy(self.top / "other/dump.rdb", self.dir)
+        self.assert_rejected("protects the user default", *self.flags)
+        server = self.start(*self.flags, "--user", "default", "on", ">new", "~*", "+get")
+        self.assertEqual(self.connect(server, "new").call("GET", "k"), b"restored")
+        self.assertIn("43 users in data are set aside", server.log.read_text())
 
     def test_load_removes_them(self):
         flags = (*self.flags, "--aclfile", self.acl_file(OPEN))

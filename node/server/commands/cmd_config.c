@@ -391,6 +391,17 @@ static bool are_different(struct eval *eval)
     return true;
 }
 
+/* False: the pairs ask for persistence that the host cannot give (an error was replied). */
+static bool keeps_data(struct eval *eval, const struct settings *settings)
+{
+    char text[ERR_MESSAGE_SIZE];
+    const struct net *net = eval->core->net;
+    if (!redis_parameters_is_temporary(&eval->core->options->reported) ||
+        redis_parameters_is_temporary(&settings->values))
+        return true;
+    return net->save(net->context, text) || cmd_config_reject(eval, eval->args[2], text);
+}
+
 /* Applies all of the pairs on this node, or none. False: an error was replied. */
 static bool set_here(struct eval *eval, struct settings *settings)
 {
@@ -403,6 +414,7 @@ static bool set_here(struct eval *eval, struct settings *settings)
     if (!has_room(eval, &settings->config)) return false;
     if (config_related(&settings->config, text) != OK)
         return cmd_config_reject(eval, eval->args[2], text);
+    if (!keeps_data(eval, settings)) return false;
 
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
         if ((settings->shared_mask >> at & 1) == 0) continue;

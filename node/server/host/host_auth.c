@@ -14,6 +14,7 @@
 #include "node/server/commands/cmd_acl.h"
 #include "node/server/host/host_acl_file.h"
 #include "node/server/host/host_audit_log.h"
+#include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_hash.h"
 #include "node/server/host/host_log.h"
@@ -333,6 +334,40 @@ static enum err check_exposure(bool is_open, char *message)
                    "%s: set tls-cert-file, peer-cert-file and requirepass or aclfile "
                    "(docs/operating/security.md), listen on 127.0.0.1, or pass --insecure",
                    text);
+}
+
+enum err host_auth_check_replacement(struct config *config, struct slice lines, const char *path,
+                                     char *message)
+{
+    struct users stored;
+    struct catalog *catalog = mem_zero(sizeof *catalog);
+    struct host_disk *disk = host_disk_peek(path, config->encryption_key_file);
+    bool is_open = false;
+    auth.config = config;
+    host_auth_set_users(lines);
+    catalog_init(catalog);
+    users_init(&stored, &catalog->words);
+    users_open(&stored, &disk->disk);
+    /* A corrupt file must not prevent a restore, which may be the repair. */
+    const uint32_t count = users_are_unknown(&stored) ? 0 : stored.logged.count;
+    enum err err = count > 0 ? validate_users(&is_open, message) : OK;
+    if (err == OK && is_open && !users_are_open(&stored)) {
+        err = err_say(ERR_INVALID, message,
+                      "dir: only %.200s protects the user default, and Redis' files would replace "
+                      "it: set requirepass, or define that user in aclfile",
+                      path);
+    } else if (err == OK && count > 0) {
+        host_log_printf(2, "users_stored", "the %u users in %s are set aside with that data", count,
+                        path);
+    }
+    /* The process that loads the dump is forked next, and must have no users. */
+    close_file(&auth.first_file);
+    auth.user_lines = (struct slice){0};
+    users_close(&stored);
+    host_disk_close(disk);
+    mem_free(disk);
+    mem_free(catalog);
+    return err;
 }
 
 enum err host_auth_check(struct config *config, char *message)

@@ -13,6 +13,10 @@
 char **host_auth_mask_secrets(int argc, char **argv);
 /* Keeps @lines, which replace the contents of aclfile. Call before host_auth_check(). */
 void host_auth_set_users(struct slice lines);
+/* In redis-server mode, call before a dump replaces the data directory @path, and with it the users that it stores.
+ * @lines are as above. ERR_INVALID: that would remove the password of the user default; see @message. */
+enum err host_auth_check_replacement(struct config *config, struct slice lines, const char *path,
+                                     char *message);
 /* Call before anything is created or opened. Keeps @config. ERR_INVALID: @message explains why the node cannot
  * start. */
 enum err host_auth_check(struct config *config, char *message);

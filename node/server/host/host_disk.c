@@ -793,7 +793,7 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
     return host_disk_open_node(disk, path, "", message);
 }
 
-bool host_disk_peek_identity(const char *path, const char *key_file, struct identity *identity)
+struct host_disk *host_disk_peek(const char *path, const char *key_file)
 {
     char ignored[ERR_MESSAGE_SIZE];
     struct master_keys masters;
@@ -803,6 +803,13 @@ bool host_disk_peek_identity(const char *path, const char *key_file, struct iden
         keyring_load(&disk->keyring, &disk->disk, KEYRING_FILE, &masters, ignored) == OK)
         encrypted_disk_wrap(&disk->disk, &disk->keyring);
     master_key_wipe(&masters);
+    return disk;
+}
+
+bool host_disk_peek_identity(const char *path, const char *key_file, struct identity *identity)
+{
+    char ignored[ERR_MESSAGE_SIZE];
+    struct host_disk *disk = host_disk_peek(path, key_file);
     const bool is_read = identity_read(&disk->disk, identity, ignored) == OK;
     host_disk_close(disk);
     mem_free(disk);

@@ -57,6 +57,8 @@ enum err host_disk_open_replica(struct host_disk *disk, const char *path,
 int host_disk_exit_code(enum err err);
 /* host_disk_open_node() without a key. */
 enum err host_disk_open(struct host_disk *disk, const char *path, char *message);
+/* Gives a disk for reading the small files of a directory, without locking it. The caller closes and frees it. */
+struct host_disk *host_disk_peek(const char *path, const char *key_file);
 /* Reads the identity of a directory without locking or changing it. False: opening it will say why. */
 bool host_disk_peek_identity(const char *path, const char *key_file, struct identity *identity);
 /* Starts the lanes; completions are reported by @loop. ERR_IO: no threads; see errno. */
