@@ -266,11 +266,6 @@ class Data(Case):
             server.kill()
         self.assertEqual(self.start(port=server.port).call("GET", "a"), b"4")
 
-    def test_persistence_is_never_promised_for_temporary_data(self):
-        server = self.start(*NO_SAVE)
-        self.assertRaises(ReplyError, server.call, "CONFIG", "SET", "appendonly", "yes")
-        self.assertRaises(ReplyError, server.call, "CONFIG", "SET", "save", "60 1")
-
     def test_read_only_directory(self):
         self.drop_privileges()
         (self.dir / "locked").mkdir(0o555)

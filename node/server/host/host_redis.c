@@ -130,6 +130,8 @@ static enum err prepare_data(struct host_redis *redis, struct host_options *opti
                                                    &identity);
     enum err err = is_usable ? host_redis_files_choose(conf, redis->had_data, &redis->load, message)
                              : OK;
+    if (err == OK && existing != NULL && redis->load != HOST_REDIS_LOAD_NOTHING)
+        err = host_auth_check_replacement(conf->config, buf_slice(&conf->users), existing, message);
     if (err == OK)
         err = host_redis_data_copy(&redis->data, redis->load == HOST_REDIS_LOAD_NOTHING, message);
     if (err != OK || redis->load == HOST_REDIS_LOAD_NOTHING) return err;

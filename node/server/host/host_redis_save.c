@@ -175,6 +175,8 @@ static void check_save_points(struct host_redis_save *save)
 void host_redis_save_turn(struct host_redis_save *save)
 {
     const struct saves *saves = &save->saves;
+    /* CONFIG SET may have asked for persistence, and made the data permanent. */
+    if (!redis_conf_is_temporary(save->conf)) save->is_temporary = false;
     if (save->stage == HOST_REDIS_SAVE_FINISHED) end(save);
     if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested == SAVES_NONE)
         check_save_points(save);
