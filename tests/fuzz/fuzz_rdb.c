@@ -5,7 +5,7 @@
 #include <sys/mman.h>
 
 #include "node/types/rdb_function.h"
-#include "node/types/rdb_sparse.h"
+#include "node/types/rdb_bloom.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -134,6 +134,7 @@ static void check_value(const struct rdb_value *value, const struct rdb_scratch 
         check_stream(value, room, is_exact);
         return;
     }
+    if (reader.type == KEY_BLOOM) return; /* fuzz_bloom.c writes those again. */
     if (reader.type == KEY_STRING) check_sparse(value);
     struct rdb_writer writer = {.out = &out, .room = room, .type = reader.type};
     while (rdb_read(&reader, &element)) {
@@ -192,11 +193,22 @@ static void trace_stream(struct buf *trace, struct rdb_reader *reader)
     buf_close(stream.index);
 }
 
+static void trace_filter(struct buf *trace, struct rdb_reader *reader)
+{
+    struct buf layers = {0};
+    struct rdb_bloom filter = rdb_bloom_open(reader, &layers);
+    trace_bytes(trace, buf_slice(&layers));
+    for (struct rdb_extent extent; rdb_bloom_read(&filter, &extent);)
+        trace_bytes(trace, extent.bytes);
+    buf_close(&layers);
+}
+
 static void trace_value(struct buf *trace, struct rdb_value value, const struct rdb_scratch *room)
 {
     struct rdb_reader reader;
     rdb_read_begin(&reader, &value, room);
     if (reader.type == KEY_STREAM) trace_stream(trace, &reader);
+    if (reader.type == KEY_BLOOM) trace_filter(trace, &reader);
     for (struct element element; reader.type != KEY_STREAM && rdb_read(&reader, &element);) {
         trace_bytes(trace, element.name);
         trace_bytes(trace, element.value);
