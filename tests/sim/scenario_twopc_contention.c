@@ -293,6 +293,13 @@ TEST(twopc_contention, once_inside_a_transaction_keeps_its_record_in_the_shard_o
             EXPECT_TEXT(scenario_call(client, "KV.ONCE id 1 INCR p"), number);
         }
     }
+
+    /* An error is stored like any reply, and does not abort the transaction. */
+    sim_session_send(client, "MULTI\r\nSET c 2\r\nKV.ONCE id 2 LPUSH p x\r\nEXEC");
+    for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
+    EXPECT_TRUE(starts_with(receive(client), "*2\r\n+OK\r\n-WRONGTYPE"));
+    EXPECT_TEXT(scenario_call(client, "DEL p"), ":1\r\n");
+    EXPECT_TRUE(starts_with(scenario_call(client, "KV.ONCE id 2 LPUSH p x"), "-WRONGTYPE"));
     scenario_end(sim);
 }
 

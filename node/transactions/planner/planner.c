@@ -412,7 +412,8 @@ static COLD bool forward_once(struct eval *part)
     planner_add_args(planner, part->args + 2, part->count - 2);
     planner_call(planner, planner->keys[0].shard);
     if (planner_take(planner, planner->keys[0].shard, &reply)) planner_reply(planner, reply);
-    planner_end(planner);
+    /* planner_end() would abort, but here an error with a write is a stored reply. */
+    coordinator_release(&planner->coordinator);
     charge_job_credit(planner);
     return true;
 }
