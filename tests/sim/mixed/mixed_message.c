@@ -1,7 +1,7 @@
 /* mixed_message.c - a subscriber to the messages that the clients publish alone, in MULTI and in scripts.
  *
  * Only runs without faults have one. Each message names its operation. The messages of a connection must arrive in
- * order and at most once, and none may overtake a write of its pipeline. */
+ * order and at most once, and none may overtake a write of its pipeline. A script must count the subscriber. */
 #include <stdio.h>
 
 #include "storage/base/check.h"
@@ -75,11 +75,28 @@ static bool is_overtaken(const struct mixed_op *write, const struct mixed_delive
                                  : write->executed_at > delivery->time;
 }
 
+static void check_count(struct mixed *mixed, const struct mixed_delivery *delivery)
+{
+    const struct mixed_op *op = delivery->op;
+    struct slice rest = buf_slice(&op->reply);
+    if (op->wrapper != MIXED_SCRIPT || rest.size == 0 || rest.data[0] != RESP_ARRAY) return;
+
+    uint64_t size = (uint64_t)((const uint8_t *)memchr(rest.data, '\n', rest.size) - rest.data) + 1;
+    for (uint32_t part = 0; part <= delivery->part; part++) {
+        rest = slice_of(rest.data + size, rest.size - size);
+        CHECK(resp_skip(rest, &size) == RESP_OK);
+    }
+    if (!slice_equal(slice_of(rest.data, size), slice_text(":1\r\n")))
+        sim_fail(mixed->sim, "message %u of operation %u has not counted its subscriber",
+                 delivery->part, op->id);
+}
+
 void mixed_message_check(struct mixed *mixed)
 {
     const struct mixed_delivery *deliveries = (const struct mixed_delivery *)mixed->deliveries.data;
     for (uint64_t i = 0; i < mixed->deliveries.size / sizeof *deliveries; i++) {
         const struct mixed_op *op = deliveries[i].op;
+        check_count(mixed, &deliveries[i]);
         for (uint32_t id = op->pipeline_first; id <= op->id; id++) {
             const struct mixed_op *write = mixed_op_at(mixed, id);
             if (is_overtaken(write, &deliveries[i]) &&
