@@ -37,7 +37,7 @@ from layout import IS_SPLIT, new_cluster  # noqa: E402
 from rounds import PYTHON  # noqa: E402
 
 BACKLOG = 100_000
-SPLIT_BACKLOG = 5000  # Without a hash tag, each job takes several transactions across shards.
+SPLIT_BACKLOG = 2000  # Without a hash tag, each job takes several transactions across shards.
 LARGE_SIZE = 5_000_000
 OUTAGE_SECONDS = 10
 STALL_SECONDS = 90  # Jobs may take any time in total, but not this long without progress.

@@ -55,7 +55,8 @@ const steps = {
   async trim(queue, count) {
     await result(queue, job(count, { attempts: 3, removeOnComplete: { count: KEPT } }));
     assert.equal(await queue.getCompletedCount(), KEPT);
-    assert.equal((await plain().keys(queue.toKey('n*'))).length, KEPT);
+    const masters = CLUSTER_PORTS ? plain().nodes('master') : [plain()];
+    assert.equal((await Promise.all(masters.map((master) => master.keys(queue.toKey('n*'))))).flat().length, KEPT);
   },
   async large(queue, size) {
     const text = randomBytes(size).toString('base64').slice(0, size);
