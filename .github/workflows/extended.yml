@@ -22,7 +22,8 @@ jobs:
                tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
                cluster.operations, cluster.upgrades, cluster.features, known-issues, power, soak,
                compat.redis, compat.clients, compat.queues,
-               compat.agents, deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,
+               compat.agents, compat.split.clients, compat.split.queues,
+               deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,
                jepsen, jepsen-unit, gray.plain, gray.shards, bench-smoke]
     uses: ./.github/workflows/tests.yml
     with:

@@ -39,6 +39,8 @@ PARTS = {
     "compat.clients": "third-party clients and libraries, during failovers",
     "compat.queues": "job queues, with backlogs and outages",
     "compat.agents": "frameworks for AI agents, and search libraries",
+    "compat.split.clients": "the clients and libraries of compat.clients on split databases",
+    "compat.split.queues": "the job queues on split databases",
     "deploy.local": "deploy/up, the tutorial, documented defaults, CMake projects, alerts",
     "deploy.packages": "Debian packages, the tarball, containers, the Helm chart",
     "kubernetes.upgrades": "the Helm chart on a real Kubernetes: life cycle and upgrades",
@@ -56,7 +58,7 @@ PROGRAM_PARTS = {
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy|crashes|health)",
     "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|moved_or_copied|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|kvctl_commands|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
-    "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
+    "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration|same_answers|script_messages"
                      "|shard_.*|placement_rules|json_tools|string_tools|top|page|kvbench|advice|administration|securing)",
     "cluster.features": "cluster-.*",
     "compat.redis": "compat-(.*like_redis|redis_tools)",
@@ -68,6 +70,12 @@ PROGRAM_PARTS = {
     "client": "client-.*",
     "known-issues": "known-.*",
     "power": "power-.*",
+}
+
+# The programs of tests/compat/ that run again with TEST_SPLIT=1. The other applications' own programs use shards.
+SPLIT_PARTS = {
+    "compat.split.clients": "clients glide lock_libraries rate_limiters redis_py redis_tools secured sessions_and_caches socketio",
+    "compat.split.queues": "bad_day bad_day_sidekiq cache_beside_queues job_queues",
 }
 
 # Programs that are not of the kind BESIDE.
@@ -161,7 +169,7 @@ def program(name: str, path: Path, builds: str, folder: str, options: Options, *
 def programs(options: Options) -> Iterator[tuple[str, Step]]:
     # tests/compat/clients.py prepares an environment when it is first used. This step does them all beforehand.
     prepare = step(Kind.FIRST, "compat-prepare", 1200, "", sys.executable, "tests/compat/clients.py", "prepare")
-    yield from ((part, prepare) for part in ("compat.clients", "compat.queues"))
+    yield from ((part, prepare) for part in ("compat.clients", "compat.queues", *SPLIT_PARTS))
 
     folder = f"build/{options.preset}/bin"
     for directory in ("client", "cluster", "compat", "deploy", "known", "power"):
@@ -170,6 +178,15 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
             part = next(part for part, pattern in PROGRAM_PARTS.items() if re.fullmatch(pattern, name))
             builds = f"release {options.preset}" if directory == "deploy" else options.preset
             yield part, program(name, path, builds, folder, options)
+
+    for part, names in SPLIT_PARTS.items():
+        for name in names.split():
+            whole = program(f"compat-{name}", Path(f"tests/compat/test_{name}.py"), options.preset, folder, options)
+            yield part, replace(whole, name=f"compat-{name}-split", command=("env", "TEST_SPLIT=1", *whole.command))
+
+    # The standard in shard 0, and one split database, for the gate.
+    yield "cluster.tools", program("cluster-same_answers-split", Path("tests/cluster/test_same_answers.py"), options.preset,
+                                   folder, options, "has_a_case", "forms_agree", "follower_of_both_shards")
 
     soak = program("soak", Path("tests/soak/test_soak.py"), options.preset, folder, options)
     yield "soak", replace(soak, limit_seconds=2 * soak.limit_seconds)
