@@ -120,6 +120,7 @@ static struct session *dry_session_of(struct prefetch_scan *scan)
     struct session *session = scan->dry_session;
     session->user = scan->session->user;
     session->database = scan->database;
+    session->no_touch = true;
     session->unread.admitted = 1; /* The output limits of clients do not apply. */
     session->out.size = 0;
     return session;

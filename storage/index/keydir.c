@@ -366,6 +366,7 @@ static void entry_fill(struct keydir_entry *entry, uint64_t units, const struct 
     entry->has_expiry = content->expiry_ms > 0;
     entry->slack = (units - content_units(content)) & 7u;
     entry->key_last = (uint16_t)(content->key.size - 1);
+    entry->access = 0;
     uint8_t *at = entry->bytes + 8u * entry->has_expiry;
     /* The key first: the expiry may take the place where it stood so far. */
     if (at != content->key.data) memmove(at, content->key.data, content->key.size);

@@ -1,7 +1,7 @@
 /* keydir_entry.h - one key in memory, as keydir.c, hashdir.c and btree.c see it. Others read it
  * through keydir_info().
  *
- * An entry is a single allocation without padding: 22 fixed bytes, then
+ * An entry is a single allocation without padding: 24 fixed bytes, then
  *   expiry   8 bytes, only when has_expiry
  *   key      key_last + 1 bytes
  *   value    value_size bytes, only when it is inline: at most VALUE_INLINE_MAX and not compressed
@@ -34,12 +34,13 @@ struct keydir_entry {
     uint32_t slack : 3; /* Units of the allocation behind the last one in use. */
     uint32_t has_expiry : 1;
     uint16_t key_last; /* Size of the key less one: keys have 1 to 65536 bytes. */
+    uint16_t access;   /* Local to the node: see node/engine/idle.h. A change may reset it to 0. */
     uint8_t bytes[];
 };
 
 STATIC_CHECK(VALUE_SIZE_MAX < 1u << 27, "the size of a value fits in its bits");
 STATIC_CHECK(KEY_SIZE_MAX <= 1u << 16, "the size of a key less one fits in its bits");
-STATIC_CHECK(offsetof(struct keydir_entry, bytes) == 22, "the fixed part has no padding");
+STATIC_CHECK(offsetof(struct keydir_entry, bytes) == 24, "the fixed part has no padding");
 
 static inline uint64_t keydir_entry_expiry(const struct keydir_entry *entry)
 {

@@ -636,7 +636,7 @@ TEST(keydir, memory_follows_the_keys)
                    (struct place){0}, NULL);
     }
     EXPECT_LT(count * 40, keydir_memory(keydir));
-    EXPECT_LT(keydir_memory(keydir), count * 130);
+    EXPECT_LT(keydir_memory(keydir), count * 132);
     for (uint64_t i = 0; i < count; i++)
         EXPECT_TRUE(keydir_remove(keydir, numbered(text, i), NULL));
     keydir_check(keydir);
