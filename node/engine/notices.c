@@ -99,7 +99,7 @@ static void publish(struct shard *shard, struct slice value, uint8_t flags)
     }
 }
 
-/* A write set without changes is never committed, so its notices bypass it unless it @commits. */
+/* A write set without changes logs nothing, so it only holds the notices unless it @commits. */
 static void flush(struct eval *eval, bool commits)
 {
     struct shard *shard = eval->shard;
@@ -112,10 +112,10 @@ static void flush(struct eval *eval, bool commits)
         log_notices(shard, buf_slice(pending), eval_joined(eval));
         eval->overflows |= !write_set_grow(write_set, shard->batches.open->effect_count,
                                            batches_open_size(&shard->batches));
+    } else if (write_set->notices.size < NOTICES_SIZE_MAX) {
+        buf_append(&write_set->notices, pending->data, pending->size);
     } else {
-        write_set_swap_batches(write_set);
-        publish(shard, buf_slice(pending), 0);
-        write_set_swap_batches(write_set);
+        shard->notices.dropped_count++;
     }
     pending->size = eval->notice_size = 0;
     buf_trim(pending, KEEP_SIZE);
@@ -139,6 +139,13 @@ COLD void notices_finish(struct eval *eval)
         return;
     flush(eval, write_set != NULL && !write_set->has_fetched &&
                     !batches_open_empty(&eval->shard->batches));
+}
+
+void notices_release(struct write_set *write_set)
+{
+    if (write_set->notices.size == 0) return;
+    publish(write_set->job->shard, buf_slice(&write_set->notices), 0);
+    buf_close(&write_set->notices);
 }
 
 void notices_close(struct notices *notices)

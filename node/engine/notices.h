@@ -16,6 +16,7 @@
 #include "storage/format/metadata.h"
 
 struct eval;
+struct write_set;
 
 /* Zero-initialized. */
 struct notices {
@@ -40,6 +41,9 @@ void notices_add(struct eval *eval, struct slice key, enum metadata_event event)
 /* If eval.notice_size is not 0, call the first before adding an @effect, and the second when the command returns. */
 void notices_precede(struct eval *eval, const struct effect *effect);
 void notices_finish(struct eval *eval);
+/* Sends those that precede the changes of @write_set, which is not entered. Call when it commits or votes, after
+ * which it is unlikely to restart. */
+void notices_release(struct write_set *write_set);
 void notices_close(struct notices *notices);
 
 /* True if @key is the internal key that holds notices. */

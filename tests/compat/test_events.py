@@ -131,7 +131,7 @@ class Shards(Comparison):
         cases = [case for case in WANTED if "b" in case.form.split() or "@1" in WANTED[case]]
         before = self.cluster.cross_shard_writes()
         self.compare(Run(self.ports[0], self.ports, tags).events(cases, mode, connections=8), by_key)
-        self.assertGreater(self.cluster.cross_shard_writes(), before + 100)
+        harness.wait_until("the shards report such writes", lambda: self.cluster.cross_shard_writes() > before + 100)
 
     def test_across_shards(self):
         self.across(event_cases.directly, ["a", "b"])

@@ -19,7 +19,7 @@
 STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
              "a command begins in a batch that is not full, and is bounded");
 
-void write_set_swap_batches(struct write_set *write_set)
+static void swap_batches(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
     const struct batches batches = shard->batches;
@@ -47,9 +47,9 @@ void write_set_open(struct write_set *write_set, struct eval *job)
         shard->jobs.untouched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
     write_set->arena = (struct arena){.room = (uint8_t *)write_set->room,
                                       .room_size = sizeof write_set->room};
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     batches_init_private(&shard->batches, &write_set->arena, shard->jobs.untouched);
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
 }
 
 void write_set_close(struct write_set *write_set)
@@ -61,11 +61,12 @@ void write_set_close(struct write_set *write_set)
     CHECK(shard->jobs.write_set_size >= write_set->memory_size);
 
     if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     order_discard(shard);
     batches_close(&shard->batches);
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     arena_close(&write_set->arena, &shard->jobs.to_free);
+    buf_close(&write_set->notices);
 
     if (write_set->holds_promise)
         memory_release(shard, prewrite_name(&write_set->prewrite), UINT64_MAX);
@@ -98,7 +99,7 @@ void write_set_enter(struct write_set *write_set)
     shard->work.work_left = write_set->job->task->units;
     shard->work.value_left = shard_value_size_max(shard);
     write_set->is_stale = false;
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
 }
 
 void write_set_leave(struct write_set *write_set)
@@ -106,7 +107,7 @@ void write_set_leave(struct write_set *write_set)
     struct shard *shard = write_set->job->shard;
     const uint64_t max = shard_value_size_max(shard);
     const uint64_t read_size = shard->work.value_left < max ? max - shard->work.value_left : 0;
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     work_charge_units(&shard->work,
                       read_size / WORK_VALUE_BYTES_PER_COMMAND * WORK_UNITS_PER_COMMAND);
     write_set->job->task->units = shard->work.work_left;
@@ -234,9 +235,9 @@ void write_set_pause(struct eval *part, enum wait_reason reason)
     /* The data that the part read may change. */
     if (!is_valid(write_set)) task_exit(part, TASK_WAITS);
     write_set->part = part->task;
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     job_pause(write_set->job->job, reason);
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     write_set->part = NULL;
     part->shard->work.value_left = shard_value_size_max(part->shard);
     write_set_set_time(write_set, part);
@@ -304,7 +305,10 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
         return;
     if (job->reads_snapshot) return;
     struct eval look = shared_eval(part);
+    const struct command *whole = look.command;
+    if ((part->command->flags & CMD_NO_TOUCH) != 0) look.command = part->command;
     const struct item item = eval_peek(&look, key);
+    look.command = whole;
     job_observe(job, &item);
     /* The groups of a stream may be in flight without its key. */
     if (item.type == KEY_STREAM && is_new) look.batch = view_newest_batch(part->shard);
@@ -319,9 +323,9 @@ void write_set_lock_key(struct eval *part, struct slice key)
     if (part->is_sliced) write_set_work(part, KEY_UNITS + key.size / WORK_BYTES_PER_UNIT);
     if (batches_find(&part->shard->batches, space, key).is_in_flight) return;
     for (;;) {
-        write_set_swap_batches(write_set);
+        swap_batches(write_set);
         lock_key(part, space_database(space), key);
-        write_set_swap_batches(write_set);
+        swap_batches(write_set);
         if (!part->is_sliced || is_valid(write_set)) return;
         write_set_leave(write_set);
         await_retry(write_set);
@@ -368,9 +372,9 @@ static void lock_database(const struct eval *part)
 void write_set_lock_database(const struct eval *part)
 {
     if ((part->write_set->observed & 1u << part->database) != 0) return;
-    write_set_swap_batches(part->write_set);
+    swap_batches(part->write_set);
     lock_database(part);
-    write_set_swap_batches(part->write_set);
+    swap_batches(part->write_set);
 }
 
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info)
@@ -378,9 +382,9 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     struct write_set *write_set = part->write_set;
     struct eval look = shared_eval(part);
     if (!is_valid(write_set)) return; /* It has no lock on the database, and runs again. */
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     eval_note_expired(&look, info);
-    write_set_swap_batches(write_set);
+    swap_batches(write_set);
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 

@@ -69,6 +69,7 @@ struct write_set {
     uint32_t effect_count;
     bool is_large;
     uint64_t room[128]; /* The first memory of the arena. */
+    struct buf notices; /* For notices_release(). */
 };
 
 void write_set_open(struct write_set *write_set, struct eval *job);
@@ -81,8 +82,6 @@ void write_set_run(struct eval *part, void (*function)(struct eval *part));
 
 void write_set_enter(struct write_set *write_set);
 void write_set_leave(struct write_set *write_set);
-/* Only exchanges its batches with those of the shard. Call again to undo that. */
-void write_set_swap_batches(struct write_set *write_set);
 /* Evaluates the outer command @eval with @function, again while it sets eval.waits. The write set is entered. */
 void write_set_call(struct eval *eval, void (*function)(struct eval *eval));
 /* Charges @units to the outer or sliced command @eval, and may pause. The write set is entered. */

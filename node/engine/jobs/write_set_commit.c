@@ -293,8 +293,9 @@ void write_set_apply(struct shard *shard, struct slice effects)
 void write_set_commit(struct write_set *write_set)
 {
     write_set->job->task->is_committed = true;
+    if (write_set->effect_count > 0) CHECK(write_set_may_commit(write_set));
+    notices_release(write_set);
     if (write_set->effect_count == 0) return;
-    CHECK(write_set_may_commit(write_set));
     if (write_set->is_large) {
         renew_promise(write_set);
         put_commit_record(write_set);

@@ -370,6 +370,7 @@ static void run_job(struct eval *job)
     }
     prefetch_window_close(session);
     job_snapshot_end(job->job);
+    notices_release(write_set);
     if (operation.kind == OPERATION_PREPARE && !session->head.task.restart->is_shared) {
         write_set->growth.removes |= (operation.flags & OPERATION_REMOVES) != 0;
         write_set->growth.drains_full |= (operation.flags & OPERATION_DRAINS) != 0;
