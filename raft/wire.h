@@ -114,6 +114,7 @@ enum wire_type {
     WIRE_PUBSUB_ACK = 102,
     /* Key accesses, for eviction, see node/engine/touches.h. */
     WIRE_TOUCHES = 104,
+    WIRE_ACCESSES = 123, /* For idle times, from WIRE_LEVEL_FINALIZE on, see node/engine/idle.h. */
     /* A message between shards, see node/replication/bus/bus.h. */
     WIRE_BUS = 105,
     /* Requests to all nodes, from WIRE_LEVEL_CHUNKS on, see node/replication/fanout.h. */

@@ -138,6 +138,8 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
     if (is_counted) eval_note_read(eval, key, item.exists);
 
     if (eval->shard->jobs.running != NULL && stops_if_aborted(eval)) return (struct item){0};
+    if (item.entry != NULL && item.entry->access != eval->shard->idle.stamp)
+        idle_note(eval, item.entry);
     if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     return item;
 }

@@ -20,6 +20,7 @@
 #include "node/engine/eviction_state.h"
 #include "node/engine/expiry.h"
 #include "node/engine/gc.h"
+#include "node/engine/idle.h"
 #include "node/engine/jobs/job.h"
 #include "node/engine/jobs/roll_forward.h"
 #include "node/engine/locks/intents.h"
@@ -98,6 +99,7 @@ struct shard {
     struct moment now;      /* The time of this iteration. */
     struct clock clock; /* Saved while the replica is closed, so that log time never goes back. */
     struct expiry expiry;
+    struct idle idle;
     struct touches touches;
     struct eviction eviction;
     struct cluster_version version;

@@ -15,7 +15,6 @@
 #include "storage/base/prng.h"
 
 #define PREFETCH_REPORTS 16u
-#define TIMELINE_MAX 1024u
 #define QUEUED_SIZE_MAX (4u * MIB) /* A peer with a longer send queue gets no reports. */
 #define SAMPLED_COUNT 4096u        /* Sampling aims at this many reports per tick. */
 #define IMPORT_MS 5000u            /* After this silence, a migration brings no more keys. */
@@ -23,12 +22,6 @@
 #define GROUP_SLOTS 64u
 /* Turns the hash of a key into that of the cell with its last write in another shard. */
 #define WRITE_HASH_MASK UINT64_C(0x9E3779B97F)
-
-/* The entries up to index were applied by time_ms. */
-struct point {
-    uint64_t index;
-    uint64_t time_ms;
-};
 
 /* The history that migrations have brought into a database. */
 struct imported {
@@ -50,8 +43,6 @@ struct touches_state {
     uint32_t
         sampled_count; /* Accesses sampled in this tick, including those that did not fit in reports. */
     uint32_t applied_count; /* Reports of this tick that are in the sketches. */
-    uint32_t point_count;
-    struct point timeline[TIMELINE_MAX]; /* Oldest first. */
     uint8_t
         reports[TOUCHES_REPORTS_MAX * TOUCHES_REPORT_SIZE + 2]; /* A report is written as a u64. */
 };
@@ -59,48 +50,6 @@ struct touches_state {
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
-}
-
-/* ---- the timeline ---------------------------------------------------------------------------- */
-
-/* Keeps enough points to know every age to one sixteenth. That is less than 900 points for a century. */
-static void thin_timeline(struct touches_state *state, uint64_t now_ms)
-{
-    struct point *points = state->timeline;
-    uint32_t count = 1;
-    for (uint32_t i = 1; i + 1 < state->point_count; i++) {
-        const uint64_t next_ms = points[i + 1].time_ms;
-        if (next_ms - points[count - 1].time_ms > (now_ms - next_ms) / 16)
-            points[count++] = points[i];
-    }
-    points[count++] = points[state->point_count - 1];
-    state->point_count = count;
-}
-
-static void extend_timeline(const struct shard *shard)
-{
-    struct touches_state *state = shard->touches.state;
-    const struct point now = {.index = store_applied_index(shard->store),
-                              .time_ms = shard->core->now_ms};
-    if (state->point_count > 0 && state->timeline[state->point_count - 1].index >= now.index)
-        return;
-    if (state->point_count == TIMELINE_MAX) thin_timeline(state, now.time_ms);
-    CHECK(state->point_count < TIMELINE_MAX);
-    state->timeline[state->point_count++] = now;
-}
-
-static uint64_t age_of_entry(const struct touches_state *state, uint64_t index, uint64_t now_ms)
-{
-    uint32_t low = 0;
-    for (uint32_t high = state->point_count; low < high;) {
-        const uint32_t middle = (low + high) / 2;
-        if (state->timeline[middle].index < index) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low < state->point_count ? now_ms - state->timeline[low].time_ms : 0;
 }
 
 /* ---- tracking -------------------------------------------------------------------------------- */
@@ -118,7 +67,6 @@ void touches_configure(struct shard *shard, const enum budget_policy *policies)
         *touches = (struct touches){.countdown = 1, .state = mem_zero(sizeof *touches->state)};
         touches->state->interval = 1;
         touches->state->prng = prng_seed(shard_random(shard));
-        extend_timeline(shard);
     }
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         struct sketch **sketch = &touches->state->sketches[i];
@@ -261,7 +209,6 @@ void touches_tick(struct shard *shard)
     apply_own_reports(state);
     send_reports(shard);
     adjust_interval(&shard->touches);
-    extend_timeline(shard);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) maintain(shard, i);
 }
 
@@ -292,7 +239,7 @@ static uint64_t age_of_key(const struct shard *shard, uint32_t database, struct 
     if (imported == NULL ||
         index > imported->indexes[ownership_slot_of(shard, database, key) / GROUP_SLOTS] ||
         !ownership_hides(shard, &put, index))
-        return age_of_entry(state, index, now_ms);
+        return idle_entry_age_ms(shard, index);
     const uint64_t oldest_age_ms = now_ms - imported->oldest_ms;
     if (sketch_is_lfu(sketch)) return oldest_age_ms;
     const uint64_t age_ms = sketch_idle_ms(sketch, hash_of(shard, key) ^ WRITE_HASH_MASK, now_ms);

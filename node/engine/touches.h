@@ -6,7 +6,7 @@
  *
  *   0  u40 low bits of the key's XXH3-64, seeded with the storage id      5  u8 stored database
  *
- * The time of a key's last write needs no memory per key: a timeline translates the key's revision into a time. */
+ * The time of a key's last write comes from idle.h. */
 #ifndef KV_ENGINE_TOUCHES_H
 #define KV_ENGINE_TOUCHES_H
 

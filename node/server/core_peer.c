@@ -371,6 +371,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_MONITOR_WANT || frame->type == WIRE_MONITOR_LINES)
         return monitors_receive(core, frame);
     if (frame->type == WIRE_TOUCHES) return touches_receive(core->shard, frame->body);
+    if (frame->type == WIRE_ACCESSES) return idle_receive(core->shard, frame->from, frame->body);
     if (frame->type == WIRE_HOT_KEYS || frame->type == WIRE_PRELOADING)
         return cache_warming_receive(core->shard, frame);
     if (frame->type == WIRE_FANOUT || frame->type == WIRE_FANOUT_REPLY)

@@ -143,7 +143,7 @@ def same(command, theirs, ours):
     if name == b"SETRANGE":  # Limits: max-value here.
         return theirs.raw.startswith(b"-ERR string exceeds maximum") and ours.raw.startswith(b"-TOOBIG")
     if name == b"OBJECT|IDLETIME":
-        return ours.raw.startswith(b"-ERR idle times of keys are not tracked")
+        return theirs.raw[:1] == ours.raw[:1] == b":"  # Redis has no idle time for its shared integers.
     return not is_error(theirs) and not is_error(ours) and name in RULES and RULES[name](theirs, ours)
 
 

@@ -1,5 +1,5 @@
-/* fuzz_eviction.c - any bytes as a TOUCHES frame, as the history of a migration, as a report of usage, as stored
- * eviction settings, and as the values of CONFIG SET. */
+/* fuzz_eviction.c - any bytes as a TOUCHES or ACCESSES frame, the history of a migration, a report of usage, as
+ * stored eviction settings, and as the values of CONFIG SET. */
 #include "node/engine/cluster_options.h"
 #include "node/engine/eval.h"
 #include "node/engine/slots/ownership.h"
@@ -52,6 +52,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const enum err err = touches_receive(shard, input);
     CHECK(err == OK || err == ERR_CORRUPT);
     if (err == OK) CHECK(size % TOUCHES_REPORT_SIZE == 0);
+    const enum err idle_err = idle_receive(shard, 2, input);
+    CHECK(idle_err == OK || idle_err == ERR_CORRUPT);
     touches_import(shard, input);
     receive_usage(fixture.core, input);
     fixture_run(&fixture, 1);

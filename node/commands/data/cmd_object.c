@@ -58,12 +58,14 @@ static void put_usage(struct eval *eval, const struct item *item, bool wants_cou
             "ERR An LFU maxmemory policy is %s not tracked. Please note that when switching "
             "between policies at runtime LRU and LFU data will take some time to adjust.",
             wants_counter ? "not selected, access frequency" : "selected, idle time");
-    } else if (policy == BUDGET_NOEVICTION) {
-        eval_error(eval, "ERR idle times of keys are not tracked without an eviction policy");
+    } else if (wants_counter) {
+        resp_put_int(
+            eval->out,
+            touches_find(eval->shard, eval->database, eval->args[2], item->revision).counter);
     } else {
-        const struct touches_key use = touches_find(eval->shard, eval->database, eval->args[2],
-                                                    item->revision);
-        resp_put_int(eval->out, (int64_t)(wants_counter ? use.counter : use.idle_ms / 1000));
+        /* A key without a revision has a write in flight. */
+        resp_put_int(eval->out,
+                     item->revision != 0 ? (int64_t)idle_seconds(eval->shard, item->entry) : 0);
     }
 }
 

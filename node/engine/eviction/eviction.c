@@ -202,6 +202,7 @@ NOINLINE void eviction_refresh(struct shard *shard)
 
 void eviction_tick(struct shard *shard)
 {
+    idle_tick(shard);
     eviction_refresh(shard);
     /* Writes cannot use up the credit then, which would stop eviction too. */
     if (is_index_critical(shard)) shard->eviction.limits[EVICTION_INDEX].credit = 0;

@@ -106,6 +106,7 @@ static void drop_caches(struct shard *shard)
     shard->cache_warming = NULL;
     mem_free(shard->hll_counts);
     shard->hll_counts = NULL;
+    idle_forget(shard);
 }
 
 void shard_close(struct shard *shard)
@@ -118,6 +119,7 @@ void shard_close(struct shard *shard)
         batches_close(&shard->batches);
         fetches_close(&shard->fetches);
     }
+    idle_close(&shard->idle);
     touches_close(&shard->touches);
     notices_close(&shard->notices);
     if (shard->ownership != NULL) ownership_close(shard);
