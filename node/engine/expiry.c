@@ -5,6 +5,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/engine/view.h"
+#include "node/runtime/net.h"
 #include "storage/offsets.h"
 
 /* How many expired keys are deleted per batch, and how often: 50,000 per second alongside client commands, which
@@ -232,12 +233,17 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
     const uint64_t debt = expiry->debt > 0 ? (uint64_t)expiry->debt : 0;
     const uint64_t usual = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
 
+    const struct net *net = shard->core->net;
+    const bool is_timed = expired.entry != NULL && net->clock_ns != NULL;
+    const uint64_t begun_ns = is_timed ? net->clock_ns(net->context) : 0;
     const uint64_t before = shard->expired_count;
     const bool may_continue = sweep_slice(shard, &expired,
                                           is_urgent ? SWEEP_EFFECTS_URGENT : usual + debt);
     const uint64_t count = shard->expired_count - before;
     expiry->debt -= (int64_t)(count < debt && expired.entry != NULL ? count : debt);
     if (expired.entry != NULL) expiry->swept_space = expired.space;
+    if (is_timed) shard->core->stats.sweep_ns += net->clock_ns(net->context) - begun_ns;
+    shard->core->stats.capped_sweeps += count > 0 && expired.entry != NULL;
 
     if (!may_continue || (expired.entry == NULL && now_ms >= expiry->urgent_ms)) return;
     uint64_t pause_ms = is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS;

@@ -189,6 +189,7 @@ NOINLINE bool gc_fields(struct shard *shard, uint32_t database, struct slice key
     }
 
     delete_fields(shard, database, buf_slice(&bytes), joined);
+    shard->core->stats.expired_fields += before.count - after.count;
     effect.flags = EFFECT_FLAGS_OF(KEY_HASH) | (bytes.size > 0 ? EFFECT_FLAG_JOINED : joined);
     if (bytes.size > 0) after.events[0] = EVENT_HEXPIRED;
     if (after.count > 0) {

@@ -254,6 +254,7 @@ void commandstats_tick(struct core *core)
     struct core_rates *rates = &core->rates;
     const struct core_stats *stats = &core->stats;
     const uint64_t elapsed_ms = core->now_ms - rates->at_ms;
+    trends_tick(core);
     if (elapsed_ms < RATES_MS) return;
     key_samples_tick(core);
     const bool is_first = rates->at_ms == 0;

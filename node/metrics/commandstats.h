@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "node/metrics/slowlog.h"
+#include "node/metrics/trends.h"
 #include "node/session/session.h"
 #include "node/session/traits.h"
 #include "storage/base/histogram.h"
@@ -46,6 +47,7 @@ struct commandstats {
     uint64_t slice_begun_ns; /* see commandstats_slice_begin() */
     uint64_t busy_ns;        /* thread CPU time at the end of the last event loop iteration */
     struct slowlog slowlog;
+    struct trends trends;
     struct key_samples *samples; /* key_samples.h; NULL until the first one. */
 };
 

@@ -67,10 +67,22 @@ static bool put_value(struct metrics *metrics, const struct metric *row, bool in
         if (text != NULL) buf_text(out, text);
         return text != NULL;
     }
+    if (row->value == VALUE_I64) {
+        const int64_t number = *(const int64_t *)at;
+        if (number != METRIC_SIGNED_UNKNOWN) buf_printf(out, "%" PRId64, number);
+        return number != METRIC_SIGNED_UNKNOWN;
+    }
     const uint64_t value = metrics_number(metrics, row);
     if (value == METRIC_UNKNOWN) return false;
     put_in_unit(row, value, in_seconds, out);
     return true;
+}
+
+static bool has_section(const struct metrics *metrics, const char *title)
+{
+    uint32_t at = 0;
+    while (strcmp(metrics_section(at)->title, title) != 0) at++;
+    return (metrics->sections >> at & 1) != 0;
 }
 
 void metrics_info(struct metrics *metrics, const struct metrics_section *section, struct buf *out)
@@ -81,6 +93,7 @@ void metrics_info(struct metrics *metrics, const struct metrics_section *section
         if (row->list != NULL) row->list(metrics->core, out);
         if (row->client_list != NULL) row->client_list(metrics, out);
         if (row->type == METRIC_LIST || row->info == NULL) continue;
+        if (row->home != NULL && has_section(metrics, row->home)) continue;
         buf_text(out, row->info);
         buf_u8(out, ':');
         const bool is_known = put_value(metrics, row, false, out);

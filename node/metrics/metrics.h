@@ -6,8 +6,10 @@
 #ifndef KV_METRICS_METRICS_H
 #define KV_METRICS_METRICS_H
 
+#include "node/metrics/metrics_redis.h"
 #include "node/monitoring/backup_status.h"
 #include "node/monitoring/health.h"
+#include "node/runtime/net.h"
 #include "raft/replica.h"
 #include "storage/base/limits.h"
 #include "storage/latency.h"
@@ -50,13 +52,15 @@ enum metric_part {
     METRIC_OF_DISK,
     METRIC_OF_FDS,
     METRIC_OF_MEMORY,
+    METRIC_OF_REDIS,
 };
 
 /* C type of the value. */
-enum metric_value { VALUE_U64, VALUE_U32, VALUE_BOOL, VALUE_TEXT, VALUE_LATENCY };
+enum metric_value { VALUE_U64, VALUE_I64, VALUE_U32, VALUE_BOOL, VALUE_TEXT, VALUE_LATENCY };
 
-/* A number with this value is omitted, as is a NULL text. */
+/* A number with one of these values is omitted, as is a NULL text. */
 #define METRIC_UNKNOWN UINT64_MAX
+#define METRIC_SIGNED_UNKNOWN INT64_MIN
 
 #define METRIC_BUCKETS_MAX LATENCY_BUCKETS
 
@@ -82,8 +86,11 @@ struct metric {
     const char *old_metric; /* legacy name, reported in @unit instead of seconds */
     const char *help;       /* description for HELP and the reference page */
     const char *act;        /* when and how to act, without the final period; may be NULL */
-    bool is_standard;       /* a standard process metric, without the "flashkv_" prefix */
-    bool needs_no_store;    /* also reported during log repair, when there is no store */
+    /* The title of the section that has had this field first. Redis has it here, so it also appears here, unless the
+     * reply has both: exporters fail on a duplicate. */
+    const char *home;
+    bool is_standard;    /* a standard process metric, without the "flashkv_" prefix */
+    bool needs_no_store; /* also reported during log repair, when there is no store */
     /* The value comes from a field (part, value and offset), or from text, list or series. */
     enum metric_part part;
     enum metric_value value;
@@ -113,8 +120,7 @@ struct metrics_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
     const char *rdb_status;
     uint64_t rdb_changes, rdb_saved_s, rdb_saves;
-    char rdb_last_duration[24], rdb_current_duration[24];
-    const char *rdb_last_duration_s, *rdb_current_duration_s; /* As text, because they may be -1. */
+    int64_t rdb_last_duration_s, rdb_current_duration_s;
     bool is_saving;
     uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_io_threads, is_cpu_starved, is_polling;
@@ -170,21 +176,24 @@ enum metrics_owner {
 
 /* Sizes are in bytes. */
 struct metrics_memory {
-    uint64_t used, peak, owners[OWNER_COUNT];
-    uint64_t overhead;    /* allocated, but not for the index */
-    uint64_t unallocated; /* resident, but not allocated */
-    /* Index of used, and used of peak, in hundredths of a percent */
-    uint64_t index_share, peak_share;
-    uint64_t fragmentation; /* resident divided by used, in hundredths */
+    uint64_t allocated, allocated_peak, owners[OWNER_COUNT];
+    uint64_t unallocated;   /* resident, but not allocated */
+    uint64_t fragmentation; /* resident divided by allocated, in hundredths */
+    /* While a limit applies, these describe what counts against it (used_memory.h), and otherwise the allocations. */
+    uint64_t used, peak, startup, dataset, overhead;
+    uint64_t dataset_share,
+        peak_share; /* Dataset of used, and used of peak, in hundredths of a percent */
 };
 
 /* The values collected for one request. Initialize core and session, and zero the other fields. */
 struct metrics {
     struct core *core;
     const struct session *session; /* the client that sent INFO, or NULL */
+    uint32_t sections;             /* of INFO: a bit for each that the reply has */
     uint32_t collected;            /* a bit per enum metric_part already collected */
     struct metrics_node node;
     struct metrics_memory memory; /* collecting it also collects process */
+    struct metrics_redis redis;
     struct {
         struct store_stats stats;
         struct store_cache_stats cache;
@@ -194,9 +203,11 @@ struct metrics {
     } store;
     struct {
         uint64_t id, resident_size, host_memory_size, user_us, system_us, cpu_us, started_ms;
+        struct net_process host; /* Zero in the simulator. */
+        const char *supervisor;
     } process;
     struct {
-        uint64_t blocked, listening, watching, watched;
+        uint64_t blocked, listening, watching, watched, timed, input_size_max, output_size_max;
     } clients;
     struct {
         uint64_t free_size, total_size;

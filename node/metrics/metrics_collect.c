@@ -15,6 +15,7 @@
 #include "node/metrics/commandstats.h"
 #include "node/metrics/metrics_series.h"
 #include "node/metrics/shard_sums.h"
+#include "node/metrics/used_memory.h"
 #include "node/monitoring/readiness.h"
 #include "node/monitoring/save_status.h"
 #include "node/monitoring/stalls.h"
@@ -50,7 +51,7 @@ static void collect_roles(struct core *core, const struct session *session, bool
     }
     (void)snprintf(node->host, sizeof node->host, "%s", master.host);
     node->redis_role = "slave";
-    node->followers = METRIC_UNKNOWN;
+    node->followers = 0;
     node->master_host = node->host;
     node->master_port = master.port;
     node->master_link = leader != NULL && leader->is_connected ? "up" : "down";
@@ -171,12 +172,8 @@ static void collect_saves(const struct core *core, struct metrics_node *node)
     node->rdb_saved_s = status.saved_s;
     node->rdb_saves = status.save_count;
     node->is_saving = status.is_in_progress;
-    (void)snprintf(node->rdb_last_duration, sizeof node->rdb_last_duration, "%lld",
-                   (long long)status.last_duration_s);
-    (void)snprintf(node->rdb_current_duration, sizeof node->rdb_current_duration, "%lld",
-                   (long long)status.current_duration_s);
-    node->rdb_last_duration_s = node->rdb_last_duration;
-    node->rdb_current_duration_s = node->rdb_current_duration;
+    node->rdb_last_duration_s = status.last_duration_s;
+    node->rdb_current_duration_s = status.current_duration_s;
 }
 
 static void collect_node(struct metrics *metrics)
@@ -272,6 +269,8 @@ static void collect_process(struct metrics *metrics)
     metrics->process.user_us = is_known ? process.user_us : METRIC_UNKNOWN;
     metrics->process.system_us = is_known ? process.system_us : METRIC_UNKNOWN;
     metrics->process.cpu_us = is_known ? process.user_us + process.system_us : METRIC_UNKNOWN;
+    metrics->process.host = process;
+    metrics->process.supervisor = process.is_supervised ? "systemd" : "no";
     metrics->process.started_ms = metrics->core->started_wall_ms;
     metrics->process.resident_size = process.resident_size != 0 ? process.resident_size
                                                                 : METRIC_UNKNOWN;
@@ -286,19 +285,26 @@ static void collect_memory(struct metrics *metrics)
     metrics->collected |= 1u << METRIC_OF_PROCESS;
     metrics_owner_sizes(metrics->core, memory->owners);
     const uint64_t resident = metrics->process.resident_size;
-    const uint64_t used = mem_used();
-    const uint64_t index = memory->owners[OWNER_INDEX] < used ? memory->owners[OWNER_INDEX] : used;
-    CHECK(used > 0); /* The core itself is allocated. */
-    memory->used = used;
+    const uint64_t allocated = mem_used();
+    CHECK(allocated > 0); /* The core itself is allocated. */
+    memory->allocated = allocated;
     /* Another thread may have allocated, and not raised the peak yet. */
-    memory->peak = mem_peak() > used ? mem_peak() : used;
-    memory->overhead = used - index;
-    memory->index_share = index * 10000 / used;
-    memory->peak_share = used * 10000 / memory->peak;
+    memory->allocated_peak = mem_peak() > allocated ? mem_peak() : allocated;
+    used_memory_collect(metrics->core,
+                        metrics->session != NULL ? metrics->session->database : BUDGET_CLUSTER,
+                        memory);
     memory->fragmentation = memory->unallocated = METRIC_UNKNOWN;
     if (resident == METRIC_UNKNOWN) return;
-    memory->fragmentation = resident * 100 / used;
-    memory->unallocated = resident > used ? resident - used : 0;
+    memory->fragmentation = resident * 100 / allocated;
+    memory->unallocated = resident > allocated ? resident - allocated : 0;
+}
+
+static void collect_buffers(struct metrics *metrics, const struct session *session)
+{
+    if (session->in.capacity > metrics->clients.input_size_max)
+        metrics->clients.input_size_max = session->in.capacity;
+    if (session->out.capacity > metrics->clients.output_size_max)
+        metrics->clients.output_size_max = session->out.capacity;
 }
 
 static void collect_clients(struct metrics *metrics)
@@ -307,6 +313,9 @@ static void collect_clients(struct metrics *metrics)
         if (session_is_proxy(session)) continue;
         metrics->clients.blocked += blocking_is_blocked(session) ||
                                     session->head.wait == WAIT_CLIENT_PAUSE;
+        metrics->clients.timed += session->head.blocked != NULL &&
+                                  session->head.blocked->timeout_ms != 0;
+        collect_buffers(metrics, session);
         metrics->clients.listening += push_is_used(session);
         metrics->clients.watching += txn_watches(session) > 0;
         metrics->clients.watched += txn_watches(session);
@@ -327,13 +336,21 @@ static void collect_fds(struct metrics *metrics)
     metrics->fds.count = metrics->fds.max = METRIC_UNKNOWN;
 }
 
+static void collect_redis(struct metrics *metrics)
+{
+    if ((metrics->collected & 1u << METRIC_OF_NODE) == 0) collect_node(metrics);
+    if ((metrics->collected & 1u << METRIC_OF_STORE) == 0) collect_store(metrics);
+    metrics->collected |= 1u << METRIC_OF_NODE | 1u << METRIC_OF_STORE;
+    metrics_redis_collect(metrics);
+}
+
 void metrics_collect_part(struct metrics *metrics, enum metric_part part)
 {
     static void (*const collectors[])(struct metrics * metrics) = {
         [METRIC_OF_NODE] = collect_node,       [METRIC_OF_STORE] = collect_store,
         [METRIC_OF_PROCESS] = collect_process, [METRIC_OF_CLIENTS] = collect_clients,
         [METRIC_OF_DISK] = collect_disk,       [METRIC_OF_FDS] = collect_fds,
-        [METRIC_OF_MEMORY] = collect_memory,
+        [METRIC_OF_MEMORY] = collect_memory,   [METRIC_OF_REDIS] = collect_redis,
     };
     const uint32_t bit = 1u << part;
     if ((metrics->collected & bit) == 0) collectors[part](metrics);

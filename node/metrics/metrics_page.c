@@ -63,6 +63,7 @@ static void put_row(struct buf *out, const struct metric *row)
                                  row->metric != NULL && strstr(row->metric, "_seconds") != NULL;
     buf_printf(out, " | %s%s | %s", types[row->type],
                is_seconds_only ? ", seconds" : units[row->unit], row->help);
+    if (row->home != NULL) buf_text(out, " Omitted if the reply has that section too.");
     if (shard_sums_covers(row)) buf_text(out, " Covers all shards on the node.");
     if (row->act != NULL) buf_printf(out, " *Action:* %s.", row->act);
     buf_text(out, " |\n");

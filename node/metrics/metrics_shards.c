@@ -151,7 +151,12 @@ void metrics_list_databases(const struct metrics *metrics, struct buf *out)
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         const struct shard_usage usage = shard_view_usage(metrics->core, database, shards);
         if (usage.key_count == 0) continue;
-        buf_printf(out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", database,
-                   usage.key_count, usage.expiring_count);
+        const uint64_t now_ms = metrics->core->shard->now.wall_ms;
+        buf_printf(out,
+                   "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=%" PRIu64
+                   ",subexpiry=%" PRIu64 "\r\n",
+                   database, usage.key_count, usage.expiring_count,
+                   usage.mean_expiry_ms > now_ms ? usage.mean_expiry_ms - now_ms : 0,
+                   usage.timer_count);
     }
 }

@@ -9,6 +9,7 @@
 #include "node/engine/blocking.h"
 #include "node/engine/shard.h"
 #include "node/metrics/cmd_latency.h"
+#include "node/metrics/commandstats.h"
 #include "node/metrics/metrics.h"
 #include "node/metrics/metrics_series.h"
 #include "node/metrics/status.h"
@@ -18,6 +19,7 @@
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/peering.h"
+#include "node/replication/ping.h"
 #include "node/replication/repair/integrity.h"
 #include "node/replication/role.h"
 #include "node/replication/skew.h"
@@ -42,8 +44,8 @@
 
 /* Value sources; see enum metric_part. */
 #define TYPE_OF(value)                                                                             \
-    _Generic((value), uint64_t: VALUE_U64, uint32_t: VALUE_U32, bool: VALUE_BOOL,                  \
-             const char *: VALUE_TEXT, struct latency: VALUE_LATENCY)
+    _Generic((value), uint64_t: VALUE_U64, int64_t: VALUE_I64, uint32_t: VALUE_U32,                \
+             bool: VALUE_BOOL, const char *: VALUE_TEXT, struct latency: VALUE_LATENCY)
 #define VALUE(from, type, field)                                                                   \
     .part = (from), .value = TYPE_OF(((type *)0)->field), .offset = offsetof(type, field)
 #define CORE(field) VALUE(METRIC_OF_CORE, struct core, field)
@@ -60,6 +62,7 @@
 #define DISK(field) VALUE(METRIC_OF_DISK, struct metrics, disk.field)
 #define FDS(field) VALUE(METRIC_OF_FDS, struct metrics, fds.field)
 #define MEMORY(field) VALUE(METRIC_OF_MEMORY, struct metrics, memory.field)
+#define REDIS(field) VALUE(METRIC_OF_REDIS, struct metrics, redis.field)
 #define BY(name, function) .label = (name), .series = (function)
 #define MEMBER(which) BY("member", metrics_of_member), .column = (which)
 #define FAMILY(which) BY("family", metrics_of_family), .column = (which)
@@ -76,8 +79,10 @@ static void put_followers(const struct metrics *metrics, struct buf *out)
         struct config_address client = {0};
         if ((places >> i & 1) == 0) continue;
         (void)config_parse_address(status_client(&peer->identity, false), &client);
-        buf_printf(out, "slave%u:ip=%s,port=%u,state=online,offset=%" PRIu64 "\r\n", count++,
-                   client.host, client.port, role_replica_offset(core, peer->identity.node_id));
+        buf_printf(out, "slave%u:ip=%s,port=%u,state=online,offset=%" PRIu64 ",lag=%" PRIu64 "\r\n",
+                   count++, client.host, client.port,
+                   role_replica_offset(core, peer->identity.node_id),
+                   shard_ready(core->shard) ? ping_lag_ms(core, peer) / 1000 : 0);
     }
 }
 
@@ -129,6 +134,7 @@ static const struct metric server[] = {
            .act = "Above 80% of `process_max_fds`, raise the limit")},
     {GAUGE(.metric = "process_max_fds", .is_standard = true, FDS(max), .needs_no_store = true,
            .help = "File descriptor limit.")},
+#include "node/metrics/metrics_redis_server.def"
 };
 
 static const struct metric clients[] = {
@@ -136,8 +142,10 @@ static const struct metric clients[] = {
 };
 
 static const struct metric memory[] = {
-    {GAUGE(.info = "used_memory", .metric = "memory_bytes", BYTES, MEMORY(used),
-           .help = "Memory allocated by the node, without the value cache.")},
+    {GAUGE(.info = "used_memory", .metric = "used_memory_bytes", BYTES, MEMORY(used),
+           .help = "What counts against `maxmemory`, in the fullest shard or for the budget of the "
+                   "connection's database. Without a limit, the same as `used_memory_allocated`.",
+           .act = "At `maxmemory`, keys are evicted or writes fail with `OOM`")},
     {GAUGE(.info = "number_of_cached_scripts", .metric = "scripts", NODE(scripts),
            .help = "Scripts cached for `EVALSHA`. A script sent with `EVAL` and then with "
                    "`SCRIPT LOAD` counts twice.",
@@ -201,10 +209,10 @@ static const struct metric persistence[] = {
     {TEXT(.info = "rdb_last_bgsave_status", NODE(rdb_status),
           .help = "In redis-server mode, `err` if the last save failed. Otherwise the same as "
                   "`aof_last_write_status`.")},
-    {TEXT(.info = "rdb_last_bgsave_time_sec", NODE(rdb_last_duration_s),
-          .help = "Duration of the last save in redis-server mode, or -1.")},
-    {TEXT(.info = "rdb_current_bgsave_time_sec", NODE(rdb_current_duration_s),
-          .help = "Duration of the running save in redis-server mode, or -1.")},
+    {GAUGE(.info = "rdb_last_bgsave_time_sec", NODE(rdb_last_duration_s),
+           .help = "Duration of the last save in redis-server mode, or -1.")},
+    {GAUGE(.info = "rdb_current_bgsave_time_sec", NODE(rdb_current_duration_s),
+           .help = "Duration of the running save in redis-server mode, or -1.")},
     {GAUGE(.info = "rdb_saves", NODE(rdb_saves),
            .help = "RDB files that redis-server mode has written since it started.")},
 #include "node/metrics/metrics_backups.def"
@@ -337,6 +345,7 @@ static const struct metric persistence[] = {
            .help = "Size of the file system that holds the data directory.")},
     {HISTOGRAM(.metric = "compaction_seconds", SPACE(durations),
                .help = "Duration of compactions, including throttling by `compaction-rate`.")},
+#include "node/metrics/metrics_redis_persistence.def"
 };
 
 static const struct metric stats[] = {
@@ -548,6 +557,7 @@ static const struct metric stats[] = {
                .help =
                    "Duration of each request stage: `queue`, `evaluate`, `log_write`, `sync`, "
                    "`replicate`, `commit`, `apply`, `reply`. See docs/operating/monitoring.md.")},
+#include "node/metrics/metrics_redis_stats.def"
 };
 
 static const struct metric replication[] = {
@@ -558,7 +568,8 @@ static const struct metric replication[] = {
            .help = "Replicas that `WAIT` can reach in every shard.",
            .act = "If it falls, find the unreachable member")},
     {LIST(.info = "slave*", .client_list = put_followers,
-          .help = "One line per such replica: its client address and replicated log index.")},
+          .help = "One line per such replica: its client address, replicated log index, "
+                  "and on the leader its lag in seconds.")},
     {TEXT(.info = "master_host", NODE(master_host),
           .help = "Client address of the leader. This field and the next four appear only if "
                   "`role` is `slave`.")},
@@ -588,6 +599,7 @@ static const struct metric replication[] = {
              .help = "Bytes sent to the member.")},
     {COUNTER(.metric = "member_received_bytes_total", BYTES, MEMBER(PEER_METRIC_RECEIVED),
              .help = "Bytes received from the member.")},
+#include "node/metrics/metrics_redis_replication.def"
 };
 
 static const struct metric raft[] = {
@@ -673,17 +685,7 @@ static const struct metric raft[] = {
 };
 
 static const struct metric cpu[] = {
-    {COUNTER(.info = "used_cpu_sys", SECONDS, PROCESS(system_us),
-             .help = "System (kernel) CPU time used by the node.")},
-    {COUNTER(.info = "used_cpu_user", SECONDS, PROCESS(user_us),
-             .help = "User CPU time used by the node.")},
-    {GAUGE(.info = "busy_poll_enabled", NODE(is_polling),
-           .help = "1 if `busy-poll` is on and the node has a spare CPU for it.")},
-    {COUNTER(.info = "busy_poll_seconds", .metric = "busy_poll_seconds_total", SECONDS,
-             NODE(polled_us),
-             .help = "CPU time spent polling for events instead of sleeping (`busy-poll`).")},
-    {COUNTER(.metric = "process_cpu_seconds_total", .is_standard = true, SECONDS, PROCESS(cpu_us),
-             .needs_no_store = true, .help = "Total user and system CPU time used by the node.")},
+#include "node/metrics/metrics_cpu.def"
 };
 
 #define MODULE_LINE(name, version)                                                                 \
@@ -724,39 +726,7 @@ static const struct metric latencystats[] = {
 };
 
 static const struct metric security[] = {
-    {GAUGE(.info = "insecure", .metric = "insecure", NODE(is_insecure),
-           .help = "1 while other hosts can connect without TLS or without a password.",
-           .act = "If 1, run `kvctl status` to see the affected listeners")},
-    {GAUGE(.info = "acl_default_open", .metric = "acl_default_open", NODE(is_open),
-           .help = "1 while the `default` user needs no password on this node.",
-           .act =
-               "If it differs between nodes, compare their `requirepass` and `aclfile` options")},
-    {GAUGE(.info = "acl_version", .metric = "acl_version", MODULE(users, version),
-           .help = "ACL changes that this node has applied.")},
-    {COUNTER(.info = "acl_access_denied_auth", .metric = "acl_denied_auth_total",
-             MODULE(denials, totals[DENIAL_AUTH]), .help = "Failed authentication attempts.")},
-    {COUNTER(.info = "acl_access_denied_cmd", .metric = "acl_denied_command_total",
-             MODULE(denials, totals[DENIAL_COMMAND]),
-             .help = "Commands denied because the user lacks permission for the command.")},
-    {COUNTER(.info = "acl_access_denied_key", .metric = "acl_denied_key_total",
-             MODULE(denials, totals[DENIAL_KEY]),
-             .help = "Commands denied because the user lacks permission for a key.")},
-    {COUNTER(.info = "acl_access_denied_channel", .metric = "acl_denied_channel_total",
-             MODULE(denials, totals[DENIAL_CHANNEL]),
-             .help = "Commands denied because the user lacks permission for a channel.")},
-    {COUNTER(.info = "acl_access_denied_db", .metric = "acl_denied_database_total",
-             MODULE(denials, totals[DENIAL_DATABASE]),
-             .help = "Commands denied because the user lacks permission for a database.")},
-    {COUNTER(.info = "password_hashes", .metric = "password_hashes_total",
-             MODULE(passwords, hash_count), .help = "Passwords hashed with Argon2id.")},
-    {GAUGE(.info = "unauthenticated_clients", .metric = "unauthenticated_clients",
-           MODULE(logins, unauthenticated_count),
-           .help = "Connections that still have to authenticate.")},
-    {COUNTER(.info = "unauthenticated_closed", .metric = "unauthenticated_closed_total",
-             MODULE(logins, closed_count),
-             .help =
-                 "Unauthenticated connections closed because of a timeout or the limit on their "
-                 "number.")},
+#include "node/metrics/metrics_security.def"
 };
 
 static const struct metric tls[] = {
@@ -804,8 +774,8 @@ static const struct metric contention[] = {
 
 static const struct metric keyspace[] = {
     {LIST(.info = "db0", .client_list = metrics_list_databases,
-          .help = "One line per non-empty database: the number of keys and how many have an "
-                  "expiry.")},
+          .help = "One line per non-empty database: its keys, how many have an expiry, their mean "
+                  "TTL in ms from a sample, and the hashes with expiring fields.")},
     {GAUGE(.metric = "keys", NODE(keys), .help = "Keys in all databases, excluding expired keys.")},
     {GAUGE(.metric = "index_entries", NODE(index_entries),
            .help = "Entries in the key index: keys, and elements of large collections.")},

@@ -145,6 +145,8 @@ static void send_numbers(struct core *core, struct shard_reports *reports)
         if (usage.key_count + usage.size == 0) continue;
         numbers[SHARD_KEYS] += usage.key_count;
         numbers[SHARD_DATA_SIZE] += usage.size;
+        numbers[SHARD_MEAN_EXPIRY + database] = usage.mean_expiry_ms;
+        numbers[SHARD_TIMERS + database] = usage.timer_count;
         buf_u8(&body, (uint8_t)database);
         buf_u64(&body, usage.key_count);
         buf_u64(&body, usage.expiring_count);
@@ -305,6 +307,9 @@ static void receive_numbers(struct core *core, struct bus_address from, struct r
         report.databases[database].key_count = reader_u64(reader);
         report.databases[database].expiring_count = reader_u64(reader);
         report.databases[database].size = reader_u64(reader);
+        report.databases[database].mean_expiry_ms = report.numbers[SHARD_MEAN_EXPIRY + database] &
+                                                    INT64_MAX;
+        report.databases[database].timer_count = report.numbers[SHARD_TIMERS + database];
     }
     if (reader->bad) return;
     if (from.node == bus_self(core).node) entry->local = report;

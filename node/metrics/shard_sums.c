@@ -61,7 +61,8 @@ static struct shard_sums *sums_of(struct core *core)
     const struct metrics_section *section = NULL;
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++)
         for (const struct metric *row = section->rows; row < section->rows + section->count; row++)
-            if (shard_sums_covers(row)) sums->rows[index_of_name(name_of(row))] = row;
+            if (shard_sums_covers(row) && row->home == NULL)
+                sums->rows[index_of_name(name_of(row))] = row;
     for (uint32_t i = 0; i < COVERED_COUNT; i++) {
         CHECK(sums->rows[i] != NULL);
         CHECK((sums->rows[i]->type == METRIC_HISTOGRAM) == (i < HISTOGRAM_COUNT));
@@ -124,6 +125,7 @@ static uint32_t index_of_row(const struct core *core, const struct metric *row)
 {
     const struct shard_sums *sums = core->sharding->sums;
     if (sums == NULL || core->shard->id != 0) return COVERED_COUNT;
+    if (row->home != NULL) return index_of_name(name_of(row));
     uint32_t at = 0;
     while (at < COVERED_COUNT && sums->rows[at] != row) at++;
     return at;

@@ -12,6 +12,7 @@
 #include "node/runtime/sharding.h"
 #include "storage/base/mem.h"
 
+#define EXPIRY_SAMPLES 16u
 #define REPORT_TTL_MS 10000u
 #define HOT_KEY_TTL_MS 60000u
 #define HEALTH_SIZE_MAX 180u
@@ -141,6 +142,32 @@ uint64_t shard_view_local_sum(const struct core *core, enum shard_number number)
     return sum;
 }
 
+/* Samples at equal distances in the order of expiry, so the result changes only with the keys. */
+static uint64_t mean_expiry_ms(const struct shard *shard, const struct keydir *keys)
+{
+    const uint64_t all = keydir_expiring(keys);
+    const uint64_t samples = all < EXPIRY_SAMPLES ? all : EXPIRY_SAMPLES;
+    double sum = 0;
+    uint32_t count = 0;
+    for (uint64_t i = 0; i < samples; i++) {
+        const struct keydir_info info = keydir_info(
+            keydir_expiring_at(keys, all * (2 * i + 1) / (2 * samples)));
+        if (reserved_key(info.key) || moment_passed(shard->now, info.expiry_ms)) continue;
+        sum += (double)moment_unix(shard->expiry.offset_ms, info.expiry_ms);
+        count++;
+    }
+    return count > 0 ? (uint64_t)(sum / count) : 0;
+}
+
+static uint64_t timer_count(const struct shard *shard, uint32_t stored)
+{
+    static const uint8_t bounds[] = {ELEMENT_TIMER, ELEMENT_TIMER + 1};
+    const struct keydir *subkeys = store_spaces(shard->store)->keydirs[space_of_elements(stored)];
+    if (subkeys == NULL) return 0;
+    return keydir_rank(subkeys, slice_of(bounds + 1, 1)) -
+           keydir_rank(subkeys, slice_of(bounds, 1));
+}
+
 static struct shard_usage own_usage(struct shard *shard, uint32_t database)
 {
     if (shard->store == NULL) return (struct shard_usage){0};
@@ -154,7 +181,22 @@ static struct shard_usage own_usage(struct shard *shard, uint32_t database)
     if (keys == store_keys(shard->store)) expiring -= pins_count(shard);
     if (owned.key_count < stored) /* A migration is running, so this is an estimate. */
         expiring = (uint64_t)((double)expiring * (double)owned.key_count / (double)stored);
-    return (struct shard_usage){owned.key_count, owned.key_count > 0 ? expiring : 0, owned.size};
+    if (owned.key_count == 0) return (struct shard_usage){.size = owned.size};
+    return (struct shard_usage){
+        .key_count = owned.key_count,
+        .expiring_count = expiring,
+        .size = owned.size,
+        .mean_expiry_ms = mean_expiry_ms(shard, keys),
+        .timer_count = timer_count(shard, databases_stored(shard, database))};
+}
+
+static uint64_t merged_expiry_ms(const struct shard_usage *a, const struct shard_usage *b)
+{
+    if (a->mean_expiry_ms == 0 || a->expiring_count == 0) return b->mean_expiry_ms;
+    if (b->mean_expiry_ms == 0) return a->mean_expiry_ms;
+    const double share = (double)a->expiring_count /
+                         ((double)a->expiring_count + (double)b->expiring_count);
+    return (uint64_t)((double)a->mean_expiry_ms * share + (double)b->mean_expiry_ms * (1 - share));
 }
 
 struct shard_usage shard_view_usage(const struct core *core, uint32_t database, uint64_t shards)
@@ -165,6 +207,8 @@ struct shard_usage shard_view_usage(const struct core *core, uint32_t database, 
         const struct shard_report *report = (shards >> id & 1) != 0 ? shard_view_leader(core, id)
                                                                     : NULL;
         if (report == NULL) continue;
+        usage.mean_expiry_ms = merged_expiry_ms(&usage, &report->databases[database]);
+        usage.timer_count += report->databases[database].timer_count;
         usage.key_count += report->databases[database].key_count;
         usage.expiring_count += report->databases[database].expiring_count;
         usage.size += report->databases[database].size;

@@ -38,7 +38,10 @@ enum shard_number {
     SHARD_LAGS_LAST = SHARD_LAGS + SHARD_NODES_MAX - 1,
     SHARD_UNDO, /* From a leader: enum undo_number. */
     SHARD_UNDO_LAST = SHARD_UNDO + UNDO_NUMBERS - 1,
-    SHARD_NUMBERS
+    /* For each database, as in struct shard_usage. Since 0.6. */
+    SHARD_MEAN_EXPIRY,
+    SHARD_TIMERS = SHARD_MEAN_EXPIRY + SPACE_DATABASES,
+    SHARD_NUMBERS = SHARD_TIMERS + SPACE_DATABASES
 };
 
 /* How far a replica is behind its leader. UINT64_MAX: unknown. */
@@ -48,6 +51,8 @@ struct shard_lag {
 
 struct shard_usage {
     uint64_t key_count, expiring_count, size;
+    uint64_t mean_expiry_ms; /* Unix time, estimated from a sample; 0: unknown. */
+    uint64_t timer_count;    /* Hashes with expiring fields. */
 };
 
 struct shard_report {

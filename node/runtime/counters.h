@@ -17,6 +17,12 @@ struct core_stats {
     uint64_t keyspace_hits, keyspace_misses;
     uint64_t handoffs_total, handoff_commands_total;
     uint64_t blocks_written, blocks_read;
+    uint64_t socket_reads, socket_writes, threaded_reads, threaded_writes; /* For clients. */
+    uint64_t reply_expands,
+        reply_shrinks; /* Of reply buffers, beyond the size that a session keeps. */
+    uint64_t expired_fields, evicted_scripts, defrag_moves;
+    uint64_t sweep_ns, capped_sweeps; /* Of the expiry sweeper; the second left expired keys. */
+    uint64_t exceeded_ms, defrag_ms;  /* See node/metrics/trends.h. */
     uint64_t idle_closed, paused_total, links_refused, turns_total, reclaimed_total,
         preparsed_total;
 };

@@ -1,7 +1,8 @@
 /* mem.h - allocation that cannot return NULL, counted.
  *
  * Running out of memory ends the process with one line: no state is left half changed. The counter is
- * the sum of usable sizes and is what INFO reports as used_memory. It is atomic: any thread may call these. */
+ * the sum of usable sizes and is what INFO reports as used_memory_allocated.
+ * It is atomic: any thread may call these. */
 #ifndef KV_BASE_MEM_H
 #define KV_BASE_MEM_H
 

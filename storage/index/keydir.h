@@ -141,6 +141,7 @@ bool keydir_bury(struct keydir *keydir, uint32_t steps);
 /* One step of active defragmentation, which moves entries out of sparse memory and frees it. A step takes about 0.1 ms
  * and invalidates pointers like a put. @cursor starts at 0. False: the pass is complete. */
 bool keydir_defrag(struct keydir *keydir, uint32_t *cursor);
+uint64_t keydir_move_count(const struct keydir *keydir); /* Entries that it has moved. */
 /* The put of @key now lies at @to as well: lets the entry say so if it still says @from. */
 bool keydir_move(struct keydir *keydir, struct slice key, struct place from, struct place to);
 /* Bytes that the put of an entry takes on disk. */

@@ -24,6 +24,7 @@ static void relocate(struct keydir *keydir, uint32_t from, uint32_t size)
         hashdir_replace_further(&keydir->dir, from, to);
     } else {
         *slot = to;
+        keydir->move_count++;
         if (keydir->bulk == NULL) btree_replace(&keydir->by_key, from, to);
         if (keydir->bulk == NULL && entry->has_expiry) btree_replace(&keydir->by_expiry, from, to);
     }
@@ -43,4 +44,9 @@ bool keydir_defrag(struct keydir *keydir, uint32_t *cursor)
     const uint32_t count = slab_drain_next(&keydir->slab, refs, &size);
     for (uint32_t i = 0; i < count; i++) relocate(keydir, refs[i], size);
     return true;
+}
+
+uint64_t keydir_move_count(const struct keydir *keydir)
+{
+    return keydir->move_count;
 }

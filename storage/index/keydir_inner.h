@@ -18,6 +18,7 @@ struct keydir {
     uint64_t hash;          /* keydir_hash. */
     uint64_t data_size;     /* keydir_data_size. */
     uint64_t removed_size;  /* keydir_removed_size. */
+    uint64_t move_count;    /* keydir_move_count. */
     struct keydir_reserved reserved;
     struct due due;
     bool is_rehashing;

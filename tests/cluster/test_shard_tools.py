@@ -152,7 +152,7 @@ class Tools(unittest.TestCase):
 
     def check_statistics(self, cluster):
         for node in cluster.nodes:
-            eventually("INFO has all keys", lambda node=node: info(node, "keyspace").get("db0") == "keys=300,expires=0,avg_ttl=0")
+            eventually("INFO has all keys", lambda node=node: info(node, "keyspace").get("db0") == "keys=300,expires=0,avg_ttl=0,subexpiry=0")
             node.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
         node = cluster.nodes[3]
         eventually("metrics", lambda: sum(map(int, re.findall(rb'\nflashkv_shard_keys{.*} (\d+)', node.http("/metrics")[1]))) == 300)

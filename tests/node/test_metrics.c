@@ -187,7 +187,7 @@ TEST(metrics, rows_follow_the_rules_of_prometheus_and_no_name_comes_twice)
             expect_rules(row);
             if (row->metric != NULL) buf_printf(&names, "flashkv_%s ", row->metric);
             if (row->old_metric != NULL) buf_printf(&names, "flashkv_%s ", row->old_metric);
-            if (row->info != NULL) buf_printf(&names, "%s ", row->info);
+            if (row->info != NULL && row->home == NULL) buf_printf(&names, "%s ", row->info);
         }
     }
     buf_u8(&names, 0);

@@ -241,3 +241,22 @@ void libraries_write(struct eval *eval, const struct libraries *libraries)
         drop(eval, LIST_KEY);
     }
 }
+
+struct libraries_totals libraries_totals(const struct shard *shard)
+{
+    const struct keydir *keys = store_keys(shard->store);
+    const struct slice code = slice_of(CODE_KEY, sizeof CODE_KEY - 1);
+    uint8_t end[] = FUNCTION_KEY;
+    end[sizeof end - 2]++;
+    struct libraries_totals totals = {
+        .function_count = keydir_rank(keys, slice_of(end, sizeof end - 1)) -
+                          keydir_rank(keys, slice_of(FUNCTION_KEY, sizeof FUNCTION_KEY - 1))};
+    struct keydir_cursor cursor;
+    for (const struct keydir_entry *entry = keydir_seek(keys, code, &cursor);
+         entry != NULL && slice_has_prefix(keydir_entry_key(entry), code);
+         entry = keydir_next(&cursor)) {
+        totals.library_count++;
+        totals.code_size += entry->value_size;
+    }
+    return totals;
+}

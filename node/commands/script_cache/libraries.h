@@ -42,6 +42,13 @@ bool libraries_find_function(struct eval *eval, struct slice name, char sha[SHA1
                              uint32_t *flags);
 struct item libraries_find_code(struct eval *eval, const char *sha);
 
+/* Of the applied state. */
+struct libraries_totals {
+    uint64_t library_count, function_count;
+    uint64_t code_size; /* As stored. */
+};
+struct libraries_totals libraries_totals(const struct shard *shard);
+
 /* ---- within a task (node/engine/jobs/task.h), using its memory ------------------------------------- */
 
 /* The list of all libraries. A task reads it, modifies it, and writes it once. */

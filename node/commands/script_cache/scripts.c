@@ -305,6 +305,7 @@ bool scripts_add(struct eval *eval, enum scripts_queue which, const char *sha, s
                                        queue.size + text.size > SCRIPTS_SIZE_MAX)) {
         bring_victim_forward(eval, which, &queue);
         drop_first(eval, which, &queue);
+        eval->core->stats.evicted_scripts++;
     }
     struct recency *recency = &eval->core->scripts->recency[which];
     recency->is_changed |= recency->count > 0;
@@ -343,14 +344,26 @@ void scripts_flush(struct eval *eval)
     }
 }
 
-uint64_t scripts_count(const struct shard *shard)
+/* The sum of both applied queues. */
+static struct queue all_queues(const struct shard *shard)
 {
     struct key key;
-    uint64_t count = 0;
+    struct queue all = {0};
     for (enum scripts_queue which = 0; which < SCRIPTS_QUEUES; which++) {
         const struct queue queue = queue_of(
             view_find(shard, RESERVED_SPACE, key_of(&key, which, 0, (struct slice){0}), true));
-        count += queue.end - queue.first;
+        all.end += queue.end - queue.first;
+        all.size += queue.size;
     }
-    return count;
+    return all;
+}
+
+uint64_t scripts_count(const struct shard *shard)
+{
+    return all_queues(shard).end;
+}
+
+uint64_t scripts_size(const struct shard *shard)
+{
+    return all_queues(shard).size;
 }

@@ -51,6 +51,7 @@ void scripts_use(struct core *core, const char *sha);
 void scripts_flush(struct eval *eval);
 /* Number of scripts in both queues, in the applied state. */
 uint64_t scripts_count(const struct shard *shard);
+uint64_t scripts_size(const struct shard *shard); /* Of their texts. */
 
 /* Leader: sorts the tickets when due. */
 void scripts_tick(struct core *core);

@@ -312,7 +312,10 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
 void memory_defrag(struct shard *shard, uint64_t now_ms)
 {
     struct memory *memory = &shard->memory;
+    const uint64_t count = spaces_sum(store_spaces(shard->store), keydir_move_count);
     memory->is_defragmenting = store_defrag(shard->store, &memory->defrag, DEFRAG_STEPS);
+    shard->core->stats.defrag_moves += spaces_sum(store_spaces(shard->store), keydir_move_count) -
+                                       count;
     memory->defrag_ms = now_ms + DEFRAG_PAUSE_MS;
     shard->core->more = true;
 }

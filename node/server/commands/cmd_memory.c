@@ -12,7 +12,7 @@
 
 static const struct metrics_memory *collect(const struct eval *eval, struct metrics *metrics)
 {
-    *metrics = (struct metrics){.core = eval->core};
+    *metrics = (struct metrics){.core = eval->core, .session = eval->session};
     metrics_collect_part(metrics, METRIC_OF_MEMORY);
     return &metrics->memory;
 }
@@ -29,6 +29,7 @@ void cmd_memory_stats(struct eval *eval)
     } fields[] = {
         {"peak.allocated", memory->peak, false},
         {"total.allocated", memory->used, false},
+        {"startup.allocated", memory->startup, false},
         {"replication.backlog", memory->owners[OWNER_LOG_TAIL], false},
         {"clients.slaves", 0, false}, /* Other nodes are not clients: see cluster.links. */
         {"clients.normal", memory->owners[OWNER_CLIENTS], false},
@@ -37,9 +38,9 @@ void cmd_memory_stats(struct eval *eval)
         {"lua.caches", memory->owners[OWNER_SCRIPTS], false},
         {"overhead.total", memory->overhead, false},
         {"keys.count", keys, false},
-        {"keys.bytes-per-key", keys > 0 ? memory->owners[OWNER_INDEX] / keys : 0, false},
-        {"dataset.bytes", memory->owners[OWNER_INDEX], false},
-        {"dataset.percentage", memory->index_share, true},
+        {"keys.bytes-per-key", keys > 0 ? memory->dataset / keys : 0, false},
+        {"dataset.bytes", memory->dataset, false},
+        {"dataset.percentage", memory->dataset_share, true},
         {"peak.percentage", memory->peak_share, true},
         {"fragmentation", memory->fragmentation, true},
         {"fragmentation.bytes", memory->unallocated, false},
@@ -65,10 +66,10 @@ void cmd_memory_malloc_stats(struct eval *eval)
     struct metrics metrics;
     struct buf text = {0};
     const struct metrics_memory *memory = collect(eval, &metrics);
-    buf_printf(&text, "Allocated bytes: %" PRIu64 "\n", memory->used);
+    buf_printf(&text, "Allocated bytes: %" PRIu64 "\n", memory->allocated);
     for (uint32_t owner = 0; owner < OWNER_COUNT; owner++)
         buf_printf(&text, "  %s: %" PRIu64 "\n", metrics_owner_name(owner), memory->owners[owner]);
-    buf_printf(&text, "Peak allocated bytes: %" PRIu64 "\n", memory->peak);
+    buf_printf(&text, "Peak allocated bytes: %" PRIu64 "\n", memory->allocated_peak);
     eval_page(eval, &text);
 }
 
@@ -88,7 +89,7 @@ static void diagnose(const struct eval *eval, const struct metrics *metrics, str
                        "the limit.\n");
     }
     if (memory->owners[OWNER_CLIENTS] > DOCTOR_SIZE_MIN &&
-        memory->owners[OWNER_CLIENTS] > memory->used / 2) {
+        memory->owners[OWNER_CLIENTS] > memory->allocated / 2) {
         buf_text(text, "Client buffers use over half of the allocated memory. Look for a large "
                        "tot-mem in CLIENT LIST.\n");
     }

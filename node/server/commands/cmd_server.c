@@ -27,8 +27,10 @@ void cmd_info(struct eval *eval)
     struct buf out = {0};
     struct metrics metrics = {.core = eval->core, .session = eval->session};
     const struct metrics_section *section = NULL;
+    for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++)
+        metrics.sections |= (uint32_t)info_wanted(eval, section) << at;
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
-        if (!info_wanted(eval, section)) continue;
+        if ((metrics.sections >> at & 1) == 0) continue;
         if (out.size > 0) buf_text(&out, "\r\n");
         metrics_info(&metrics, section, &out);
     }

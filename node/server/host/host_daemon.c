@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_process.h"
 
 /* A new file gets file_mode, despite the node's strict umask. */
 static int open_file(const struct host_daemon *daemon, const char *path, int flags)
@@ -86,7 +87,10 @@ enum err host_daemon_start(struct host_daemon *daemon, char *message)
         if (fcntl(file, F_GETFD) < 0) (void)open("/dev/null", O_RDWR | O_CLOEXEC);
     }
     daemon->parent = -1;
-    if (daemon->is_supervised && getenv("NOTIFY_SOCKET") != NULL) daemon->forks = false;
+    if (daemon->is_supervised && getenv("NOTIFY_SOCKET") != NULL) {
+        daemon->forks = false;
+        host_process_note_supervised();
+    }
     if (!redirect_log(daemon))
         return err_say(ERR_IO, message, "logfile: cannot open %.300s: %s", daemon->logfile,
                        strerror(errno));

@@ -13,6 +13,7 @@
 
 #include "node/server/host/host_connection.h"
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_process.h"
 #include "node/server/host/host_tree.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -191,7 +192,9 @@ static int spawn(struct host_helper *helper, const char *const *arguments, const
         if (files[i] >= 0) code = posix_spawn_file_actions_adddup2(&actions, files[i], i);
     }
     char **environment = environment_with(tmpdir);
+    const uint64_t begun_ns = uv_hrtime();
     if (code == 0) code = posix_spawn(&helper->pid, program, &actions, NULL, writable, environment);
+    if (code == 0) host_process_note_spawn((uv_hrtime() - begun_ns) / 1000);
     mem_free((void *)environment);
     (void)posix_spawn_file_actions_destroy(&actions);
     return code;

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include "node/monitoring/health.h"
+#include "node/runtime/context.h"
 #include "node/server/host/host_connection.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_parallel.h"
@@ -69,6 +70,7 @@ static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *dat
                                                        io_threads->lent_size);
     remote->is_write_blocked = taken < size;
     if (taken == 0) return 0;
+    ((struct host_net *)context)->core->stats.threaded_writes++;
     count(io_threads, remote, remote->given_size + taken, remote->written_size);
     send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_SEND,
                                                   .bytes = slice_of(data, taken)});
@@ -214,6 +216,7 @@ static void handle_event(struct host_io_threads *io_threads, const struct host_i
     }
     if (connection->session == NULL) return;
     if (message->kind == HOST_IO_EVENT_BYTES) {
+        core->stats.threaded_reads++;
         core_client_commands(core, connection->session, message->bytes, message->note);
     } else if (message->kind == HOST_IO_EVENT_EOF) {
         connection->is_eof = true;

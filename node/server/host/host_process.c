@@ -31,18 +31,53 @@ static uint64_t resident_size_without_cache(void)
     return resident - heap > cache ? resident - cache : heap;
 }
 
+/* For INFO. All but the last two are set before a second core exists. */
+static struct {
+    char executable[PATH_MAX], config_file[PATH_MAX];
+    bool is_supervised;
+    _Atomic uint64_t spawn_count, spawn_us;
+} facts;
+
+void host_process_note_config_file(const char *path)
+{
+    if (facts.config_file[0] == 0 && realpath(path, facts.config_file) == NULL)
+        (void)snprintf(facts.config_file, sizeof facts.config_file, "%s", path);
+}
+
+void host_process_note_supervised(void)
+{
+    facts.is_supervised = true;
+}
+
+void host_process_note_spawn(uint64_t duration_us)
+{
+    facts.spawn_count++;
+    facts.spawn_us = duration_us;
+}
+
+static void read_usage(int who, uint64_t *user_us, uint64_t *system_us)
+{
+    struct rusage usage;
+    if (getrusage(who, &usage) != 0) return;
+    *user_us = (uint64_t)usage.ru_utime.tv_sec * 1000000 + (uint64_t)usage.ru_utime.tv_usec;
+    *system_us = (uint64_t)usage.ru_stime.tv_sec * 1000000 + (uint64_t)usage.ru_stime.tv_usec;
+}
+
 static void net_process(void *context, struct net_process *process)
 {
     (void)context;
-    struct rusage usage;
-    *process = (struct net_process){.id = (uint64_t)getpid()};
+    *process = (struct net_process){.id = (uint64_t)getpid(),
+                                    .spawn_count = facts.spawn_count,
+                                    .spawn_us = facts.spawn_us,
+                                    .executable = facts.executable,
+                                    .config_file = facts.config_file,
+                                    .is_supervised = facts.is_supervised};
     process->resident_size = resident_size_without_cache();
     const long pages = sysconf(_SC_PHYS_PAGES);
     if (pages > 0) process->host_memory_size = (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
-    if (getrusage(RUSAGE_SELF, &usage) != 0) return;
-    process->user_us = (uint64_t)usage.ru_utime.tv_sec * 1000000 + (uint64_t)usage.ru_utime.tv_usec;
-    process->system_us = (uint64_t)usage.ru_stime.tv_sec * 1000000 +
-                         (uint64_t)usage.ru_stime.tv_usec;
+    read_usage(RUSAGE_THREAD, &process->thread_user_us, &process->thread_system_us);
+    read_usage(RUSAGE_SELF, &process->user_us, &process->system_us);
+    read_usage(RUSAGE_CHILDREN, &process->children_user_us, &process->children_system_us);
 }
 
 static bool net_files(void *context, uint64_t *open_count, uint64_t *open_max)
@@ -103,6 +138,9 @@ static uint64_t net_busy_ns(void *context)
 
 void host_process_bind(struct net *net)
 {
+    /* The path stays empty without /proc. */
+    if (facts.executable[0] == 0 && realpath("/proc/self/exe", facts.executable) == NULL)
+        facts.executable[0] = 0;
     net->process = net_process;
     net->files = net_files;
     net->clock_ns = net_clock_ns;

@@ -6,6 +6,10 @@
 
 /* Sets the callbacks of @net that report these statistics. */
 void host_process_bind(struct net *net);
+/* These record what INFO reports. Only the first configuration file counts. */
+void host_process_note_config_file(const char *path);
+void host_process_note_supervised(void);
+void host_process_note_spawn(uint64_t duration_us);
 /* Returns the CPU time of the calling thread; 0: unknown. */
 uint64_t host_process_busy_ns(void);
 uint64_t host_process_random(void); /* from the kernel */

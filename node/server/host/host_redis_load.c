@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "node/engine/shard.h"
+#include "node/metrics/trends.h"
 #include "node/runtime/context.h"
 #include "node/server/host/host_core.h"
 #include "node/server/host/host_log.h"
@@ -52,6 +53,7 @@ bool host_redis_load_turn(struct host_redis_loader *loader, struct host_net *net
     host_core_set_clock_back(0);
     if (core->shard->now.wall_ms + CLOCK_ERROR_MS < (uint64_t)time(NULL) * 1000) return false;
     if (loader->report >= 0 && dprintf(loader->report, COMPLETE) > 0) loader->report = -1;
+    trends_note_load(core);
     return true;
 }
 
