@@ -132,7 +132,7 @@ def prepare_laravel():
 
 
 # Large environments that CI does not use. The program that needs one installs it.
-PYTHON_ON_DEMAND = ("agent-frameworks", "llamaindex", "search-bench", "redis-py-5", "pytest-redis")
+PYTHON_ON_DEMAND = ("agent-frameworks", "llamaindex", "search-bench", "redis-py-5", "pytest-redis", "redisboard")
 ON_DEMAND = (*PYTHON_ON_DEMAND, "search-node", "om-spring")
 PREPARE = {"python": prepare_python, "node": prepare_node, "go": prepare_go, "java": prepare_java, "c": prepare_c,
            **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "faststream", "web", "glide")},
