@@ -122,6 +122,7 @@ void core_client_commands(struct core *core, struct session *session, struct sli
     const uint64_t size = bytes.size;
     core->stats.bytes_in_total += size;
     if (is_internal(core, session)) core->stats.internal_in_size += size;
+    core->stats.socket_reads += !session_is_upstream(session);
     session->active_ms = core->now_ms;
     session->received_size += size;
     if (session->client.handoff != NULL) session->client.handoff->received_size += size;
@@ -216,6 +217,17 @@ static COLD void discard_output(struct core *core, struct session *session, uint
     core->more = true;
 }
 
+static void note_sent(struct core *core, struct session *session, uint64_t size)
+{
+    const uint64_t capacity = session->out.capacity;
+    const bool is_first = session->sent == session->out_base;
+    session_sent(session, size);
+    if (session_is_upstream(session)) return;
+    core->stats.socket_writes++;
+    core->stats.reply_expands += capacity > 64 * KIB && is_first;
+    core->stats.reply_shrinks += session->out.capacity < capacity;
+}
+
 static void flush_session(struct core *core, struct session *session)
 {
     const uint64_t size = session->released - session->sent;
@@ -226,7 +238,7 @@ static void flush_session(struct core *core, struct session *session)
         if (is_internal(core, session)) core->stats.internal_out_size += sent;
         session->active_ms = core->now_ms;
         session->write_blocked = sent < size;
-        session_sent(session, sent);
+        note_sent(core, session, sent);
         if (session->write_blocked || session->unread.counted > 0)
             output_limit_count(core, session, sent);
         if (sent > 0 && (session_input(session) > 0 ||

@@ -15,6 +15,7 @@
 #include "node/server/host/host_disk.h"
 #include "node/server/host/host_files.h"
 #include "node/server/host/host_memory.h"
+#include "node/server/host/host_process.h"
 
 #define FILE_SIZE_MAX (256u * KIB)
 #define NAME_ROOM 64u
@@ -254,6 +255,7 @@ enum err host_options_load(struct host_options *options, struct config *config, 
     enum err err = find_special(options, &file, message);
     if (err != OK || options->wish != HOST_ACTION_RUN) return err;
     if (file != NULL) err = host_options_read("config", file, FILE_SIZE_MAX, &text, message);
+    if (file != NULL) host_process_note_config_file(file);
     /* Defaults depend on memory-limit, so that option causes a second pass. */
     for (uint64_t option = 0; err == OK; option = config->memory_limit) {
         config_defaults(config, host);

@@ -11,6 +11,7 @@
 #include "node/config/config_memory.h"
 #include "node/config/redis_renames.h"
 #include "node/server/host/host_memory.h"
+#include "node/server/host/host_process.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
 
@@ -145,6 +146,7 @@ static enum err load_directives(const struct host_options *options, struct redis
     push(&stack, "", 0)->rest = buf_slice(&arguments.lines);
     if (err == OK && arguments.has_stdin)
         err = read_text(push(&stack, "standard input", 0), stdin, message);
+    if (err == OK && arguments.file != NULL) host_process_note_config_file(arguments.file);
     if (err == OK && arguments.file != NULL) err = push_file(&stack, arguments.file, 0, message);
     if (err == OK) err = apply_texts(&stack, conf, message);
     while (stack != NULL) pop(&stack);
