@@ -342,6 +342,9 @@ class Containers(unittest.TestCase):
         self.engine.run(tools.program(*GO), "build", "-mod=readonly", "-o", "driver", ".", cwd=folder, seconds=900, environment={
             "GOFLAGS": "-modcacherw", "CGO_ENABLED": "0", "GOMODCACHE": os.path.join(harness.TOP, "build", "compat", "go-modules")})
         (folder / "redis.conf").write_text('maxmemory 64mb\nrename-command FLUSHALL ""\n')
+        # On an engine without the default network, it creates this one, whose bridge would outlive the engine.
+        if self.engine.process:
+            self.addCleanup(self.engine.run, "docker", "network", "rm", "reaper_default", check=False)
         # Its reaper is an image from a registry.
         done = self.engine.run(str(folder / "driver"), DEV_IMAGE, self.network(), str(folder / "redis.conf"), seconds=300,
                                environment={"TESTCONTAINERS_RYUK_DISABLED": "true", "TESTCONTAINERS_HOST_OVERRIDE": "localhost"})
