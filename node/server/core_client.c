@@ -1,5 +1,6 @@
 /* core_client.c - client connections: bytes to commands, and how all of them share a turn and memory. What
  * becomes of a command is in core_dispatch.c, replies leave in core_session.c. */
+#include "node/acl/helper_login.h"
 #include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/multi/txn.h"
@@ -661,6 +662,7 @@ static bool is_overdue(const struct core *core, const struct session *session)
         return true; /* A command was begun and no more of it came. */
     }
     if (wait_is_delay(session->wait.sampled)) return false;
+    if (session->head.wait == WAIT_BACKUP || login_is_helper(session)) return false;
     /* It waits to be told something. */
     if (push_is_used(session) || push_is_monitor(session->push)) return false;
     if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session_is_forwarding(session) ||

@@ -105,7 +105,7 @@ TEST(manual, unknown_commands_of_redis_name_the_reason)
     EXPECT_TRUE(strstr(fixture_say(&f, "SYNC"), "kvctl export") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&f, "PSYNC ? -1"), "kvctl export") != NULL);
     EXPECT_TRUE(strncmp(fixture_say(&f, "PSYNC ? -1"), "-NOMASTERLINK ", 14) == 0);
-    EXPECT_TRUE(strstr(fixture_say(&f, "REPLCONF rdb-only 1"), "kvctl export") != NULL);
+    EXPECT_TRUE(strstr(fixture_say(&f, "REPLCONF ACK 0"), "kvctl export") != NULL);
     EXPECT_TEXT(fixture_say(&f, "lpushy"),
                 "-ERR unknown command 'lpushy', with args beginning with: \r\n");
     EXPECT_TRUE(manual_missing(slice_text("")) == NULL);
