@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "client/helper/aof_replay.h"
@@ -44,7 +45,34 @@ static bool attach_to_node(void)
 
 /* ---- export --------------------------------------------------------------------------------------------- */
 
-static enum ctl_exit export_to_output(struct ctl *ctl, struct ctl_args *args, const char *format)
+/* An export that filled the disk would make the node reject writes. It needs a copy of the node's files, and the RDB
+ * file is usually no larger than those. */
+static enum ctl_exit check_space(struct ctl *ctl, bool writes_file)
+{
+    static const char field[] = "\naof_current_size:";
+    char needed_text[CTL_SIZE_TEXT], free_text[CTL_SIZE_TEXT];
+    const struct kv_reply *reply = NULL;
+    struct statvfs disk;
+    const enum ctl_exit exit = ctl_connect(ctl);
+    if (exit != CTL_DONE) return exit;
+    const enum kv_err err = ctl_query(ctl->kv, "INFO", "persistence", &reply);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    const char *at = reply->type == KV_STRING ? strstr(reply->data, field) : NULL;
+    if (at == NULL || statvfs(temporary_root(), &disk) != 0) return CTL_DONE;
+
+    const uint64_t size = strtoull(at + strlen(field), NULL, 10);
+    const uint64_t needed = size + (writes_file ? size : size / 4);
+    const uint64_t available = (uint64_t)disk.f_bavail * disk.f_frsize;
+    if (available >= needed || disk.f_blocks == 0) return CTL_DONE;
+    return ctl_complain(
+        ctl, CTL_REFUSED, "no_room",
+        "the export needs %s of free disk space, and there is %s: free some, or run "
+        "kvctl export on another machine",
+        ctl_size_text(needed, needed_text), ctl_size_text(available, free_text));
+}
+
+static enum ctl_exit export_to_output(struct ctl *ctl, struct ctl_args *args, const char *format,
+                                      bool writes_file)
 {
     args->words[0] = kv_text("-");
     args->options[CTL_FORMAT] = kv_text(format);
@@ -52,7 +80,8 @@ static enum ctl_exit export_to_output(struct ctl *ctl, struct ctl_args *args, co
     if (mkdir(temporary_root(), 0700) != 0 && errno != EEXIST)
         return ctl_complain(ctl, CTL_REFUSED, "file", "cannot create %s: %s", temporary_root(),
                             strerror(errno));
-    return ctl_flush(ctl, ctl_export(ctl, args));
+    const enum ctl_exit exit = check_space(ctl, writes_file);
+    return exit == CTL_DONE ? ctl_flush(ctl, ctl_export(ctl, args)) : exit;
 }
 
 static enum ctl_exit save(struct ctl *ctl, struct ctl_args *args, const char *path,
@@ -61,7 +90,7 @@ static enum ctl_exit save(struct ctl *ctl, struct ctl_args *args, const char *pa
     (void)unlink(path); /* O_EXCL reports a failure. */
     const int file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (file >= 0 && dup2(file, STDOUT_FILENO) >= 0) {
-        const enum ctl_exit exit = export_to_output(ctl, args, format);
+        const enum ctl_exit exit = export_to_output(ctl, args, format, true);
         if (exit != CTL_DONE || fsync(file) == 0) return exit;
     }
     return ctl_complain(ctl, CTL_REFUSED, "file", "cannot write %s in dir: %s", path,
@@ -77,7 +106,7 @@ static enum ctl_exit sync_all(struct ctl *ctl, struct ctl_args *args)
     if (fetch_node_leader_index(&(struct fetch_node){.ctl = ctl}, TIMEOUT_MS, &index, message) !=
         OK)
         return ctl_complain(ctl, CTL_NO_ANSWER, "failed", "%s", message);
-    exit = export_to_output(ctl, args, "redis");
+    exit = export_to_output(ctl, args, "redis", false);
     if (exit == CTL_DONE) fetch_node_report(ctl, "SAVE", index);
     return exit;
 }
@@ -86,7 +115,7 @@ static enum ctl_exit sync_all(struct ctl *ctl, struct ctl_args *args)
 
 static enum ctl_exit load(struct ctl *ctl, struct ctl_args *args, const char *path)
 {
-    char relative[PATH_MAX];
+    static char relative[PATH_MAX];
     (void)snprintf(relative, sizeof relative, "./%s", path); /* A name is never a URL or "-". */
     args->words[0] = kv_text(relative);
     return ctl_import(ctl, args);

@@ -92,14 +92,29 @@ class Saving(FilesCase):
         server.wait_exit()
         self.assertEqual(self.saved()[0, b"count"][0], b"%d" % count)
 
-    def test_no_file_is_written_where_redis_writes_none(self):
-        for flags in (NO_SAVE, ONLY_AOF):
+    def test_a_stop_saves_only_where_redis_would(self):
+        for flags in (NO_SAVE, ("--shutdown-on-sigterm", "nosave")):
             server = self.start(*flags)
             server.call("SET", "a", 1)
             server.stop()
             self.assertFalse(self.dump.exists())
-        self.start(*ONLY_AOF, "--shutdown-on-sigterm", "save").stop()
-        self.assertTrue(self.dump.exists())
+        server = self.start()
+        server.call("CONFIG", "SET", "save", "")
+        self.place(key="restored")
+        server.stop()
+        server = self.start(*NO_SAVE, "--shutdown-on-sigterm", "save")
+        server.call("SET", "a", 2)
+        server.stop()
+        self.assertEqual(set(self.saved()), {(0, b"key"), (0, b"a")})
+
+    def test_config_set_turns_saving_on(self):
+        server = self.start(*NO_SAVE)
+        server.call("CONFIG", "SET", "save", "1 2")
+        server.call("MSET", "a", 1, "b", 1)
+        wait_until("the save point", self.dump.exists, 60)
+        server.call("SET", "a", "at the stop")
+        server.stop()
+        self.assertIn(b"at the stop", self.dump.read_bytes())
 
     def test_an_encrypted_node_writes_plaintext_only_on_request(self):
         self.place(key="from Redis")
@@ -164,9 +179,10 @@ class Saving(FilesCase):
             server.call("SAVE")
             old = self.dump.read_bytes()
             server.call("SET", "b", 1)
+            mount.balloon(3 << 20)
+            self.assertRaisesRegex(ReplyError, "free disk space", server.call, "SAVE")
             mount.balloon(0)
-            with Client(server.port, 120) as client:
-                self.assertRaises(ReplyError, client.call, "SAVE")
+            self.assertRaises(ReplyError, server.call, "SAVE")
             self.assertEqual(self.dump.read_bytes(), old)
             server.kill()
 
@@ -215,6 +231,17 @@ class Loading(FilesCase):
         for replaced in self.dir.glob("flashkv-data/replaced/*-data"):
             self.assertEqual(self.start("--data", replaced, "--ignore-redis-files", "yes").call("KEYS", "*"), [b"damaged"])
         self.assertEqual(len(list(self.dir.glob("flashkv-data/replaced/*-data"))), 2)
+
+    def test_types_of_modules_and_field_ttls_are_restored(self):
+        reads = (("JSON.GET", "json"), ("BF.EXISTS", "filter", "a"), ("HPEXPIRETIME", "hash", "FIELDS", 1, "a"),
+                 ("GETBIT", "bits", 1 << 28))
+        server = self.start("--dbfilename", "other.rdb")
+        for write in (("JSON.SET", "json", "$", '{"a":[1,2]}'), ("BF.ADD", "filter", "a"), ("HSET", "hash", "a", 1),
+                      ("HEXPIREAT", "hash", int(time.time()) + 9999, "FIELDS", 1, "a"), ("SETBIT", "bits", 1 << 28, 1), ("SAVE",)):
+            server.call(*write)
+        shutil.copy(self.dir / "other.rdb", self.dump)
+        restored = self.start()
+        self.assertEqual([restored.call(*read) for read in reads], [server.call(*read) for read in reads])
 
     def test_a_copied_volume_keeps_the_writes_after_its_last_save(self):
         server = self.start()
@@ -281,6 +308,15 @@ class Loading(FilesCase):
         self.dump.unlink()
         self.assertEqual(self.start().call("GET", "key"), b"kept")
 
+    def test_a_dump_in_a_read_only_directory_is_loaded(self):
+        self.place(key="read")
+        (self.top / "tmp").mkdir()
+        (self.top / "tmp").chmod(0o777)
+        self.drop_privileges()
+        self.dir.chmod(0o555)
+        self.addCleanup(self.dir.chmod, 0o755)
+        self.assertEqual(self.start(*NO_SAVE, TMPDIR=str(self.top / "tmp")).call("GET", "key"), b"read")
+
     def test_the_wrong_key_does_not_let_a_dump_replace_the_data(self):
         self.start(*self.key()).stop()
         self.place(key="restored")
@@ -329,6 +365,18 @@ class AppendOnly(FilesCase):
                 self.assertEqual(set(self.saved()), {*expected, (0, b"later")})
                 self.assertEqual((server := self.start(*ONLY_AOF)).call("GET", "later"), b"1")
                 server.stop()
+
+    def test_redis_and_flashkv_take_turns(self):
+        count = 0
+        for release in (None, "8.8", "valkey"):
+            for stop in (Server.stop, Server.kill, Server.stop):
+                server = self.start(*ONLY_AOF)
+                self.assertEqual(server.call("INCR", "starts"), count := count + 1)
+                self.assertEqual(list(self.dir.glob("appendonly*")), [])
+                stop(server)
+            self.copy_volume(["cp", "-r"])
+            with self.redis(release, "--appendonly", "yes") as redis:
+                self.assertEqual(redis.call("INCR", "starts"), count := count + 1)
 
     def test_only_an_incomplete_end_is_tolerated(self):
         self.place(key="in the preamble")

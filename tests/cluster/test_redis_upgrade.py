@@ -3,22 +3,24 @@
 
 import os
 import subprocess
+import unittest
 
 import harness
 from harness import Client, free_port, wait_until
-from redis_files import FilesCase
+from redis_files import FilesCase, loaded
+from sharding import PATIENT, ShardedCluster
 from test_upgrade import build_release
 
 RELEASE_0_5 = os.path.join(harness.TOP, "build/release-0.5/bin")
 AOF = ("--appendonly", "yes")
 
 
-class Upgrade(FilesCase):
-    @classmethod
-    def setUpClass(cls):
-        if not os.path.exists(os.path.join(RELEASE_0_5, "kvctl")):
-            build_release("release-0.5")
+def setUpModule():
+    if not os.path.exists(os.path.join(RELEASE_0_5, "kvctl")):
+        build_release("release-0.5")
 
+
+class Upgrade(FilesCase):
     def start_old(self, *flags, **more):
         program, self.program = self.program, self.top / "old" / "redis-server"
         if not self.program.exists():
@@ -69,9 +71,12 @@ class Upgrade(FilesCase):
 
     def test_the_first_start_refreshes_the_file_and_restores_work_afterwards(self):
         self.import_with_old().stop()
+        original = self.dump.read_bytes()
         server = self.start()
         wait_until("the file is refreshed", lambda: self.dump.exists() and b"written later" in self.dump.read_bytes(), 60)
         server.stop()
+        self.dump.write_bytes(original)
+        self.assert_kept()
         self.place(key="restored")
         self.assertEqual(self.start().call("GET", "key"), b"restored")
 
@@ -109,6 +114,23 @@ class Upgrade(FilesCase):
             server = self.start(port=old.port)
             self.assertEqual(int(server.call("GET", "port")), old.port)
             server.stop()
+
+
+class RollingUpgrade(unittest.TestCase):
+    def test_a_new_node_sends_an_rdb_file_among_nodes_of_0_5(self):
+        cluster = ShardedCluster(4, shards=2, split=[0], start=False, **PATIENT)
+        *old, new = cluster.nodes
+        for node in old:
+            node.bin = RELEASE_0_5
+        path = os.path.join(cluster.directory, "dump.rdb")
+        with cluster:
+            cluster.start()
+            cluster.kvctl("leader", "transfer", old[0].name).check_returncode()
+            with old[0].client(60) as client:
+                client.pipeline([("SET", number, number) for number in range(50)])
+            subprocess.run(["redis-cli", "-p", str(new.client_port), "--rdb", path], check=True, capture_output=True, timeout=120)
+            with loaded(path) as redis:
+                self.assertEqual(redis.call("DBSIZE"), 50)
 
 
 if __name__ == "__main__":

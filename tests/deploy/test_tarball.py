@@ -253,6 +253,7 @@ class Tarball(unittest.TestCase):
         server = self.spawn("redis", "Ready to accept connections", "redis-server", "--port", "6390", "--dir", "/tmp", "--save", "")
         with Client(6390, 30) as client:
             self.assertEqual(3, client.call("EVAL", "return redis.call('INCRBY', KEYS[1], 3)", 1, "k"))
+            self.assertEqual("OK", client.call("SAVE"))
         self.stop(server)
 
         shutil.copy(self.top / "bin/kvnode", self.path("/usr/bin/kvnode"))

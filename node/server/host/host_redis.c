@@ -7,7 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/config/redis_parameters.h"
 #include "node/config/version.h"
+#include "node/engine/cluster_options.h"
 #include "node/metadata/bootstrap/identity.h"
 #include "node/runtime/context.h"
 #include "node/server/core.h"
@@ -109,8 +111,9 @@ static enum err adopt_files(struct host_redis *redis, char *message)
     redis->is_adopted = true;
     saves->lacks_earlier_writes = !is_current;
     /* Jobs may copy the file without saving first. */
-    const bool is_outdated = is_removed || (redis->load == HOST_REDIS_LOAD_AOF &&
-                                            host_redis_files_has_known(&redis->conf));
+    const bool is_outdated = is_removed ||
+                             (redis->load == HOST_REDIS_LOAD_AOF &&
+                              host_redis_files_find(&redis->conf) == HOST_REDIS_DUMP_KNOWN);
     if (is_outdated && redis->conf.config->encryption_key_file[0] == 0)
         (void)saves_request(saves, SAVES_AUTOMATIC);
     return OK;
@@ -247,8 +250,14 @@ void host_redis_ready(struct host_redis *redis)
 
 void host_redis_signal(struct host_redis *redis, int number)
 {
-    if (number == SIGINT ? redis->conf.saves_on_sigint : redis->conf.saves_on_sigterm)
-        redis->stop = NET_SHUTDOWN_SAVE;
+    struct buf words = {0};
+    const struct core *core = redis->save.net->core;
+    const char *name = number == SIGINT ? "shutdown-on-sigint" : "shutdown-on-sigterm";
+    redis_parameters_get(core->config, &core->options->reported, slice_text(name), &words);
+    buf_u8(&words, 0);
+    if (strcasestr((const char *)words.data, "save") != NULL) redis->stop = NET_SHUTDOWN_SAVE;
+    if (strcasestr((const char *)words.data, "nosave") != NULL) redis->stop = NET_SHUTDOWN_NOSAVE;
+    buf_close(&words);
 }
 
 bool host_redis_turn(struct host_redis *redis, bool wants_stop)
@@ -274,9 +283,10 @@ void host_redis_stop(struct host_redis *redis)
     if (redis->loader != NULL) return;
     if (!redis->data.is_temporary && host_redis_data_keep(&redis->data, message) != OK)
         host_log_line(2, "redis_data", message);
-    /* If this fails, the next run saves once more. */
-    if (redis->is_adopted && redis->is_file_current)
-        (void)host_redis_files_mark_current(&redis->conf);
+    if (redis->is_adopted && redis->is_file_current &&
+        !host_redis_files_finish(&redis->conf, redis->daemon.file_mode))
+        host_log_printf(2, "rdb_failed", "cannot prepare dir for a start of Redis: %s",
+                        strerror(errno));
     host_redis_data_close(&redis->data);
     host_daemon_stop(&redis->daemon);
 }

@@ -61,12 +61,30 @@ static bool has_content(const char *path)
     return stat(path, &status) == 0 ? status.st_size > 0 : errno == EACCES;
 }
 
-static bool has_aof(const struct redis_conf *conf)
+static bool has_manifest(const struct redis_conf *conf)
 {
     char manifest[CONFIG_PATH_MAX];
     (void)snprintf(manifest, sizeof manifest, "%s/%s.manifest", conf->appenddirname,
                    conf->appendfilename);
-    return has_content(manifest) || has_content(conf->appendfilename);
+    return has_content(manifest);
+}
+
+static bool has_aof(const struct redis_conf *conf)
+{
+    return has_manifest(conf) || has_content(conf->appendfilename);
+}
+
+static bool has_own_aof(const struct redis_conf *conf, const struct host_redis_record *record)
+{
+    struct host_redis_file file;
+    return record->aof.size > 0 && host_redis_record_identify(conf->appendfilename, &file) &&
+           host_redis_record_is_same(&file, &record->aof);
+}
+
+/* Whether there is one that the data may lack. */
+static bool has_foreign_aof(const struct redis_conf *conf, const struct host_redis_record *record)
+{
+    return !record->ignores_aof && (has_own_aof(conf, record) ? has_manifest(conf) : has_aof(conf));
 }
 
 /* Returns whether none is left. The single file of Redis 6 goes first, because a manifest takes precedence over it. */
@@ -91,7 +109,7 @@ enum err host_redis_files_choose(const struct redis_conf *conf, bool has_data,
     /* Release 0.5 has written that data, and the files are those from before. */
     if (conf->ignore_redis_files || (has_data && !dump.record.exists)) return OK;
 
-    if (has_aof(conf) && !(has_data && dump.record.ignores_aof)) {
+    if (has_data ? has_foreign_aof(conf, &dump.record) : has_aof(conf)) {
         if (conf->appendonly) *load = HOST_REDIS_LOAD_AOF;
         if (conf->appendonly) return OK;
         host_log_printf(2, "redis_data",
@@ -126,11 +144,18 @@ bool host_redis_files_adopt(const struct redis_conf *conf, enum host_redis_load 
     const bool is_inherited = had_data && !record->exists;
     const bool is_ignored = is_inherited || conf->ignore_redis_files;
 
+    if (!has_own_aof(conf, record) || (unlink(conf->appendfilename) == 0 && sync_dir()))
+        record->aof = (struct host_redis_file){0};
     if (is_ignored || load == HOST_REDIS_LOAD_AOF) record->ignores_aof = !set_aof_aside(conf);
     if (!has_aof(conf)) record->ignores_aof = false;
-    *is_removed = is_inherited && !conf->ignore_redis_files &&
-                  (dump.file.size > 0 || !is_readable) &&
-                  host_redis_data_set_aside(conf->dbfilename, "it is older than the data");
+    if (is_inherited) record->inherited = dump.file;
+    const bool is_old = is_readable ? had_data && dump.file.size > 0 &&
+                                          dump.file.origin != HOST_REDIS_WRITTEN &&
+                                          host_redis_record_is_same(&record->inherited, &dump.file)
+                                    : is_inherited;
+    *is_removed = is_old && !conf->ignore_redis_files &&
+                  host_redis_data_set_aside(conf->dbfilename,
+                                            "it is older than the data of release 0.5");
     if (*is_removed) dump.file = (struct host_redis_file){0};
     /* Without a record, no later start loads the file either. */
     if (is_inherited && !is_readable && !*is_removed) return unlock(lock, true);
@@ -205,7 +230,11 @@ bool host_redis_files_publish(const struct redis_conf *conf, mode_t mode)
     if (is_other && !preserve(conf)) return unlock(lock, false);
 
     next.origin = HOST_REDIS_WRITTEN;
-    if (is_known(&dump)) dump.record.files[0] = dump.file;
+    if (!dump.record.exists) dump.record.inherited = dump.file;
+    /* Whatever a crash leaves in place is older than the data. That matters if the start could write no record. */
+    if (is_foreign(&dump)) dump.file.origin = HOST_REDIS_IGNORED;
+    if (dump.file.size > 0) dump.record.files[0] = dump.file;
+    if (!dump.record.exists) dump.record.ignores_aof = has_aof(conf);
     dump.record.files[1] = next;
     dump.record.is_current = false;
     if (!host_redis_record_write(conf->dbfilename, &dump.record) ||
@@ -216,10 +245,11 @@ bool host_redis_files_publish(const struct redis_conf *conf, mode_t mode)
     return unlock(lock, host_redis_record_write(conf->dbfilename, &dump.record));
 }
 
-bool host_redis_files_has_known(const struct redis_conf *conf)
+enum host_redis_dump host_redis_files_find(const struct redis_conf *conf)
 {
     struct dump dump;
-    return inspect(conf, &dump) && is_known(&dump);
+    if (!inspect(conf, &dump) || is_foreign(&dump)) return HOST_REDIS_DUMP_FOREIGN;
+    return dump.file.size > 0 ? HOST_REDIS_DUMP_KNOWN : HOST_REDIS_DUMP_MISSING;
 }
 
 bool host_redis_files_retire(const struct redis_conf *conf)
@@ -241,7 +271,24 @@ bool host_redis_files_retire(const struct redis_conf *conf)
     return unlock(lock, host_redis_record_write(conf->dbfilename, &dump.record));
 }
 
-bool host_redis_files_mark_current(const struct redis_conf *conf)
+/* Redis loads an append-only file that has only its RDB preamble. This is no link, because a restore may overwrite the
+ * RDB file in place. */
+static bool leave_aof(const struct redis_conf *conf, struct host_redis_record *record, mode_t mode)
+{
+    char path[CONFIG_PATH_MAX];
+    host_redis_files_temporary(conf, path);
+    record->aof = record->files[0];
+    const bool ok = host_tree_copy(conf->dbfilename, path) &&
+                    host_redis_record_write(conf->dbfilename, record);
+    if (ok) (void)chmod(path, mode); /* Some file systems have no permissions. */
+    if (ok && rename(path, conf->appendfilename) == 0) return sync_dir();
+    const int code = errno;
+    (void)unlink(path);
+    errno = code;
+    return false;
+}
+
+bool host_redis_files_finish(const struct redis_conf *conf, mode_t mode)
 {
     struct dump dump;
     const int lock = host_redis_data_lock();
@@ -249,5 +296,7 @@ bool host_redis_files_mark_current(const struct redis_conf *conf)
     if (!is_known(&dump)) return unlock(lock, true);
     dump.record.files[0] = dump.file;
     dump.record.is_current = true;
+    if (conf->appendonly && conf->config->encryption_key_file[0] == 0 && !has_aof(conf))
+        return unlock(lock, leave_aof(conf, &dump.record, mode));
     return unlock(lock, host_redis_record_write(conf->dbfilename, &dump.record));
 }

@@ -11,6 +11,9 @@
 
 enum host_redis_load { HOST_REDIS_LOAD_NOTHING, HOST_REDIS_LOAD_RDB, HOST_REDIS_LOAD_AOF };
 
+/* The RDB file. The data includes a known one. */
+enum host_redis_dump { HOST_REDIS_DUMP_MISSING, HOST_REDIS_DUMP_KNOWN, HOST_REDIS_DUMP_FOREIGN };
+
 /* Decides what Redis would load and the data lacks. Errors have a @message. */
 enum err host_redis_files_choose(const struct redis_conf *conf, bool has_data,
                                  enum host_redis_load *load, char *message);
@@ -25,11 +28,11 @@ void host_redis_files_temporary(const struct redis_conf *conf, char path[CONFIG_
 void host_redis_files_clean(void);
 /* Makes that file, which is fsynced, the RDB file with the permissions @mode. */
 bool host_redis_files_publish(const struct redis_conf *conf, mode_t mode);
-/* Whether there is an RDB file that the data includes. */
-bool host_redis_files_has_known(const struct redis_conf *conf);
-/* Renames such a file to DBFILENAME.stale, because it is outdated and cannot be refreshed. */
+enum host_redis_dump host_redis_files_find(const struct redis_conf *conf);
+/* Renames a known file to DBFILENAME.stale, because it is outdated and cannot be refreshed. */
 bool host_redis_files_retire(const struct redis_conf *conf);
-/* At a clean stop: records that the RDB file has all writes. */
-bool host_redis_files_mark_current(const struct redis_conf *conf);
+/* At a clean stop: records that the RDB file has all writes. With `appendonly yes`, Redis would ignore that file and
+ * start empty, so a copy becomes the append-only file until the next start. */
+bool host_redis_files_finish(const struct redis_conf *conf, mode_t mode);
 
 #endif

@@ -16,7 +16,7 @@
 #define CHECKSUM_MAGIC "REDIS0005" /* Earlier versions have no checksum. */
 #define NS_PER_S 1000000000u
 /* The stored form: the fields of the struct as u64, and their hash. */
-#define FIELD_COUNT 10u
+#define FIELD_COUNT 18u
 #define STORED_SIZE ((FIELD_COUNT + 1) * 8u)
 
 STATIC_CHECK(offsetof(struct host_redis_record, exists) == FIELD_COUNT * 8, "all are u64");
@@ -95,13 +95,14 @@ enum host_redis_origin host_redis_record_origin(const struct host_redis_record *
     /* The second comes first, because a save may replace a file by one with the same content. */
     for (uint32_t i = 2; i-- > 0;) {
         const struct host_redis_file *known = &record->files[i];
-        if (known->size != file->size || known->hash != file->hash) continue;
+        if (!host_redis_record_is_same(known, file)) continue;
         const bool is_put_back = i == 0 && !record->is_copied &&
                                  known->modified_ns != file->modified_ns;
         if (!is_put_back || known->origin == HOST_REDIS_IGNORED)
             return (enum host_redis_origin)known->origin;
     }
-    return HOST_REDIS_FOREIGN;
+    return host_redis_record_is_same(&record->inherited, file) ? HOST_REDIS_IGNORED
+                                                               : HOST_REDIS_FOREIGN;
 }
 
 bool host_redis_record_write(const char *dbfilename, const struct host_redis_record *record)

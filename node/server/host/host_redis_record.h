@@ -32,11 +32,20 @@ struct host_redis_file {
 struct host_redis_record {
     /* The second is set while a save replaces the file, so that both versions are known after a crash. */
     struct host_redis_file files[2];
+    struct host_redis_file
+        aof; /* The copy of the RDB file that a stop has left as the append-only file. */
+    struct host_redis_file inherited; /* The RDB file that was beside the data of release 0.5. */
     uint64_t is_current;  /* The server has stopped cleanly, and the file has all its writes. */
     uint64_t ignores_aof; /* An outdated append-only file could not be moved. */
     /* Not stored. */
     bool exists, is_copied;
 };
+
+static inline bool host_redis_record_is_same(const struct host_redis_file *a,
+                                             const struct host_redis_file *b)
+{
+    return a->size == b->size && a->hash == b->hash;
+}
 
 /* Functions that return false leave the cause in errno. A missing or empty file has the size 0. */
 bool host_redis_record_identify(const char *path, struct host_redis_file *file);

@@ -202,9 +202,11 @@ static bool needs_last_save(const struct host_redis_save *save, enum net_shutdow
     const bool has_failed = save->stop_count > 0 && save->saves.error[0] != 0;
     if (has_failed || save->stop_count == STOP_SAVES_MAX) return false;
     if (how != NET_SHUTDOWN_SAVE && (save->is_temporary || is_encrypted(save))) return false;
-    /* With only `appendonly yes`, Redis writes no file. But one that exists must not stay outdated. */
-    if (host_redis_files_has_known(save->conf)) return change_count(save) > 0;
-    return how == NET_SHUTDOWN_SAVE || has_save_points(save);
+    const enum host_redis_dump dump = host_redis_files_find(save->conf);
+    if (dump == HOST_REDIS_DUMP_KNOWN) return change_count(save) > 0;
+    if (how == NET_SHUTDOWN_SAVE || has_save_points(save)) return true;
+    /* Redis would leave a file that is about to be restored, but would have all data in its append-only file. */
+    return save->conf->appendonly && dump == HOST_REDIS_DUMP_MISSING;
 }
 
 bool host_redis_save_before_stop(struct host_redis_save *save, enum net_shutdown how)
