@@ -366,7 +366,8 @@ bool target_open(struct target *target)
     reconnect(target);
     if (target->is_cluster) (void)target_retry(target, &since_ms);
     if (target->redis.state != CTL_REDIS_OPEN) return fail(target);
-    if (imaxabs(target->skew_ms) > SKEW_NOTED_MS) {
+    /* A node sets its clock back while its helper loads an append-only file. */
+    if (imaxabs(target->skew_ms) > SKEW_NOTED_MS && !import->ctl->is_helper) {
         ctl_note(import->ctl, &import->progress,
                  "the target's clock differs from this machine's by %" PRId64
                  " s; expiry times are copied as absolute times",
