@@ -4,8 +4,8 @@
 #include "node/engine/eval_inner.h"
 #include "node/engine/jobs/job_inner.h"
 #include "node/engine/jobs/write_set.h"
+#include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
-#include "node/engine/view.h"
 
 #define CONFIG_EVENT_NONE 0
 #define KEY_NAME RESERVED_PREFIX "events"
@@ -58,23 +58,26 @@ void notices_add(struct eval *eval, struct slice key, enum metadata_event event)
 }
 
 /* Adds the two effects to the batches that the shard has at the moment. */
-static void log_notices(struct shard *shard, struct slice value, uint8_t flags)
+static void log_notices(struct shard *shard, struct slice key, struct slice value, uint8_t flags)
 {
-    /* A roll forward may have written the key, but not yet its delete. */
-    const struct batch_hit hit = batches_find(&shard->batches, RESERVED_SPACE, KEY);
-    const struct keydir_entry *entry = keydir_find(store_keys(shard->store), KEY);
-    uint64_t previous = hit.is_hidden || entry == NULL ? 0 : keydir_info(entry).revision;
-    if (hit.is_in_flight) previous = hit.exists ? batch_hit_revision(&hit) : 0;
-    batches_add(&shard->batches, &(struct effect){.kind = EFFECT_PUT,
-                                                  .flags = flags,
-                                                  .previous_revision = previous,
-                                                  .key = KEY,
-                                                  .value = value});
+    batches_add(&shard->batches,
+                &(struct effect){.kind = EFFECT_PUT, .flags = flags, .key = key, .value = value});
     batches_add(&shard->batches,
                 &(struct effect){.kind = EFFECT_DELETE,
                                  .flags = EFFECT_FLAG_JOINED,
                                  .previous_revision = shard->batches.open->effect_count,
-                                 .key = KEY});
+                                 .key = key});
+}
+
+/* Nobody else may write the keys of a write set while it is rolled forward, so it has a key of its own. */
+static void log_in_write_set(struct eval *eval, struct slice value)
+{
+    struct shard *shard = eval->shard;
+    uint8_t key[sizeof KEY_NAME - 1 + sizeof(uint64_t)] = KEY_NAME;
+    put_u64(key + sizeof KEY_NAME - 1, shard_random(shard));
+    log_notices(shard, slice_of(key, sizeof key), value, eval_joined(eval));
+    eval->overflows |= !write_set_grow(eval->write_set, shard->batches.open->effect_count,
+                                       batches_open_size(&shard->batches));
 }
 
 static bool may_log(const struct shard *shard)
@@ -91,7 +94,7 @@ static void publish(struct shard *shard, struct slice value, uint8_t flags)
     struct notices *notices = &shard->notices;
     shard->core->more = true;
     if (may_log(shard)) {
-        log_notices(shard, value, flags);
+        log_notices(shard, KEY, value, flags);
     } else if (notices->unlogged.size < NOTICES_SIZE_MAX) {
         buf_append(&notices->unlogged, value.data, value.size);
     } else {
@@ -109,9 +112,7 @@ static void flush(struct eval *eval, bool commits)
     if (write_set == NULL) {
         publish(shard, buf_slice(pending), eval_joined(eval));
     } else if (commits) {
-        log_notices(shard, buf_slice(pending), eval_joined(eval));
-        eval->overflows |= !write_set_grow(write_set, shard->batches.open->effect_count,
-                                           batches_open_size(&shard->batches));
+        log_in_write_set(eval, buf_slice(pending));
     } else if (write_set->notices.size < NOTICES_SIZE_MAX) {
         buf_append(&write_set->notices, pending->data, pending->size);
     } else {
@@ -156,7 +157,7 @@ void notices_close(struct notices *notices)
 
 bool notices_is_key(struct slice key)
 {
-    return slice_equal(key, KEY);
+    return slice_has_prefix(key, KEY);
 }
 
 bool notices_read(struct reader *reader, struct notice *notice)

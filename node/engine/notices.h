@@ -3,7 +3,7 @@
  *
  * Notices go through the log, so that every node sends them in order with the other events. They cost nothing unless
  * notify-keyspace-events has their class. The leader puts them into the internal key `events`, and deletes that key
- * with the next effect. The value is a sequence of:
+ * with the next effect. In a write set, a random u64 follows the key's name. The value is a sequence of:
  *
  *   u8 enum metadata_event    u8 stored database    u32 size, key
  *
