@@ -2,7 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
-    python3 tests/cluster/golden.py BIN tests/cluster/golden/{assumed,chunks,eviction,finalized,intents,json,lease,options,readers,rules,search,shards,streams}.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/{assumed,chunks,eviction,filters,finalized,intents,json,lease,options,readers,rules,search,shards,streams}.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -42,6 +42,8 @@ DOCUMENTS = {"doc:1": b'{"tag":"a"}', "doc:2": b'{"tag":"b","n":[%s1.5]}' % (b"1
 CHUNKED = {"text": [(0, b"golden " * 250), (1750, bytes(range(256)) * 7)], "zeros": [(5000, b"\0")],
            "bitmap": [(3, b"\x81"), (70_000, b"x"), (2 ** 29 - 1, b"\x01"), (70_000, b"\0")]}
 ENCRYPTED_VALUE = b"".join(b"%d," % number for number in range(500))
+ORDERED_FIELDS = [b"f%d" % (number * 37 % 100) for number in range(100)]
+FILTER_ITEMS = range(500)
 
 
 def operations():
@@ -181,6 +183,13 @@ def write_finalized(path):
     write_twice(path, [("CONFIG", "SET", "data-layout", "compact"), ("SET", "finalized", 9)])
 
 
+def write_filters(path):
+    """Bloom filters, the order record of a hash, and the events of strings: all of cluster version 9."""
+    write_twice(path, [("BF.MADD", "filter", *FILTER_ITEMS), ("INCRBY", "hits", 5),
+                       ("BF.INSERT", "fixed", "CAPACITY", 2, "NONSCALING", "ITEMS", "a", "b"),
+                       ("HSET", "ordered", *(word for field in ORDERED_FIELDS for word in (field, "v" * 20)))])
+
+
 def write_assumed(path):
     """A single node of release 0.4 after its upgrade: an assumed cluster version, a receipt and a floor for tokens."""
     with Cluster(1, start=False, **OPTIONS) as cluster:
@@ -293,7 +302,7 @@ def main():
                "rules.tar.gz": write_rules, "json.tar.gz": write_json, "chunks.tar.gz": write_chunks,
                "search.tar.gz": write_search, "streams.tar.gz": write_streams, "encrypted.tar.gz": write_encrypted,
                "readers.tar.gz": write_readers, "finalized.tar.gz": write_finalized, "options.tar.gz": write_options,
-               "assumed.tar.gz": write_assumed}
+               "assumed.tar.gz": write_assumed, "filters.tar.gz": write_filters}
     writer = writers.get(os.path.basename(sys.argv[2]))
     if writer:
         writer(sys.argv[2])

@@ -184,6 +184,19 @@ class Golden(unittest.TestCase):
             self.assertEqual(9, int(node.status()["active_version"]))
             self.assertEqual(b"compact", node.call("CONFIG", "GET", "data-layout")[1])
 
+    def test_bloom_filters_and_insertion_order_of_release_0_6(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "filters.tar.gz"), node.data)
+            with node.start().wait_serving().client() as client:
+                for database in 0, 1:
+                    client.call("SELECT", database)
+                    self.assertEqual({1}, set(client.call("BF.MEXISTS", "filter", *golden.FILTER_ITEMS)))
+                    self.assertEqual([3], client.call("BF.INFO", "filter", "FILTERS"))
+                    self.assertRaisesRegex(harness.ReplyError, "filter is full", client.call, "BF.ADD", "fixed", "c")
+                    self.assertEqual(golden.ORDERED_FIELDS, client.call("HKEYS", "ordered"))
+                    self.assertEqual(b"5", client.call("GET", "hits"))
+
     def test_assumed_version_and_receipts_of_release_0_6(self):
         with Cluster(1, start=False, **golden.OPTIONS) as cluster:
             node = cluster.nodes[0]

@@ -353,6 +353,23 @@ static bool is_right_after_xadds(struct trial *trial, const struct resp_node *ac
     return is_same(trial, actual, expected);
 }
 
+static bool is_in_order(const struct trial *trial, const struct resp_node *actual)
+{
+    const struct mixed_caller caller = {.database = trial->part->database};
+    int64_t count = 0;
+    CHECK(slice_int64(trial->args[4], &count));
+    (void)ask(trial, "DEL", trial->args[3], NULL);
+    for (int64_t i = 1; i <= count; i++) {
+        char name[24];
+        (void)snprintf(name, sizeof name, "m%lld", (long long)i);
+        const struct slice args[] = {slice_text("HSET"), trial->args[3], slice_text(name),
+                                     trial->args[5]};
+        (void)mixed_reference_call(trial->mixed->reference, &caller, args,
+                                   sizeof args / sizeof args[0]);
+    }
+    return actual->kind == RESP_INT && actual->integer == 1;
+}
+
 static void set_timer(struct trial *trial, char *text, size_t size)
 {
     const struct mixed_part *part = trial->part;
@@ -398,6 +415,7 @@ static bool is_right_part(struct trial *trial, const struct resp_node *actual)
             trial->comparison->latest_ms != 0 ? trial->comparison->latest_ms : trial->end_ms,
             &trial->hidden);
     case CHECK_UNLOCK: return is_right_unlock(trial, actual);
+    case CHECK_ORDER: return is_in_order(trial, actual);
     case CHECK_XADDS: return is_right_after_xadds(trial, actual);
     case CHECK_TIME:
     case CHECK_SUCCEEDS: return actual->kind != RESP_ERROR;

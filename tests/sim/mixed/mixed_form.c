@@ -21,6 +21,13 @@
 #define UNLOCK_SCRIPT                                                                              \
     "if redis.call(\"get\",KEYS[1]) == ARGV[1] then return redis.call(\"del\",KEYS[1]) else "      \
     "return 0 end"
+/* The hash is too large to be embedded. It has no order before an upgrade is finalized. */
+#define ORDER_SCRIPT                                                                               \
+    "local key = KEYS[1] redis.call('del',key) "                                                   \
+    "for i = 1, ARGV[1] do redis.call('hset',key,'m'..i,ARGV[2]) end "                             \
+    "if redis.call('object','encoding',key) ~= 'listpack' then return 1 end "                      \
+    "for i, name in ipairs(redis.call('hkeys',key)) do "                                           \
+    "if name ~= 'm'..i then return 0 end end return 1"
 #define IDEMPOTENT_SCRIPT                                                                          \
     "local id = redis.pcall('xadd',KEYS[1],'99999999999999-*','f',0) "                             \
     "if id.err then return id end return redis.pcall('xadd',KEYS[1],unpack(ARGV))"
@@ -268,6 +275,7 @@ static void add_other(struct expansion *to, char letter)
     case 'e': add_number(part, "1-", mixed_below(mixed, 2 + mixed_below(mixed, 40))); break;
     case 'b': add_number(part, mixed_below(mixed, 8) == 0 ? "0." : "0.0", 1 + database); break;
     case 'B': add_number(part, "", 1 + mixed_below(mixed, 40)); break;
+    case 'R': add(part, slice_text(ORDER_SCRIPT)); break;
     case 'U': add(part, slice_text(UNLOCK_SCRIPT)); break;
     case 'I': add(part, slice_text(IDEMPOTENT_SCRIPT)); break;
     case '_': add(part, slice_text("")); break;

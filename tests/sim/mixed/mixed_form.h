@@ -63,12 +63,13 @@ enum mixed_check {
     CHECK_TTL_MS,
     CHECK_DEADLINE,
     CHECK_DEADLINE_MS,
-    CHECK_LISTING,  /* Keys of the database. */
-    CHECK_COUNT,    /* Their number. */
-    CHECK_SEARCH,   /* What a scan of them finds (mixed_search.c). */
-    CHECK_UNLOCK,   /* The usual unlock script: like DELIFEQ of its first key. */
-    CHECK_XADDS,    /* The script $I: like its two XADDs. */
-                    /* The reference does not execute the following. */
+    CHECK_LISTING, /* Keys of the database. */
+    CHECK_COUNT,   /* Their number. */
+    CHECK_SEARCH,  /* What a scan of them finds (mixed_search.c). */
+    CHECK_UNLOCK,  /* The usual unlock script: like DELIFEQ of its first key. */
+    CHECK_XADDS,   /* The script $I: like its two XADDs. */
+    CHECK_ORDER, /* The script $R: like its DEL and HSETs, after which it has found the fields in order. */
+                 /* The reference does not execute the following. */
     CHECK_SUCCEEDS, /* The reply is no error. */
     CHECK_TIME,     /* Likewise. A script's time does not go back for a key. */
     CHECK_GRANT,    /* Likewise. It changes the permissions of the user `limited`. */
