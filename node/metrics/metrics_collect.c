@@ -265,6 +265,10 @@ static void collect_process(struct metrics *metrics)
     struct net_process process = {0};
     if (net->process != NULL) net->process(net->context, &process);
     const bool is_known = process.id != 0;
+    if (!is_known) {
+        process.children_system_us = process.children_user_us = METRIC_UNKNOWN;
+        process.thread_system_us = process.thread_user_us = METRIC_UNKNOWN;
+    }
     metrics->process.id = is_known ? process.id : METRIC_UNKNOWN;
     metrics->process.user_us = is_known ? process.user_us : METRIC_UNKNOWN;
     metrics->process.system_us = is_known ? process.system_us : METRIC_UNKNOWN;
