@@ -99,6 +99,7 @@ TEST(memory_limit, consumers_grow_only_within_the_reserve)
 {
     uint32_t taken = 0;
     begin_limited();
+    fixture.config.block_entry_count = 0; /* A pop from a packed `active` would add a mask. */
     fill();
     while (run(TAKE_JOB)[0] != '-') taken++;
     EXPECT_LT(500, taken);
@@ -218,7 +219,7 @@ TEST(memory_limit, a_node_exits_when_the_index_no_longer_fits)
     begin_limited();
     fill();
     fixture.net.ceiling = &ceiling;
-    fixture.config.memory_size = 2 * MIB;
+    fixture.config.memory_size = 2 * MIB - 2 * KIB; /* Half of it is just below the full index. */
     fixture.config.heap_size_max = mem_used();
     pass(60);
     EXPECT_EQ(core_failed(fixture.core), EXIT_BAD_CONFIG);
