@@ -190,6 +190,7 @@ static void execute(struct core *core, struct reader *request, struct buf *reply
     }
 
     const struct slice *words = (const struct slice *)(const void *)args.data;
+    CHECK(words != NULL);
     struct eval eval = eval_begin(core->shard, session, command_find(words[0]), words,
                                   (uint32_t)(args.size / sizeof *words));
     eval.out = reply;
