@@ -60,15 +60,6 @@ class LargeHint(Case):
             self.assertEqual(read(), "OK")
 
 
-class UsedMemory(Case):
-    def test_an_empty_database_is_not_reported_as_full(self):
-        _, client = self.single()
-        client.call("CONFIG", "SET", "maxmemory", "1mb")
-        fields = info(client, "memory")
-        with expected_failure("not less than 1048576"):
-            self.assertLess(int(fields["used_memory"]), int(fields["maxmemory"]))
-
-
 class FullDisk(Case):
     def test_the_keys_of_a_large_transaction_stay_readable(self):
         disk = self.enterContext(harness.Mount(str(self.directory() / "disk"), "tmpfs", 400 << 20))

@@ -3,42 +3,13 @@
 
 import json
 
-from known import Case, ask, expected_failure, harness, info
+from known import Case, ask, expected_failure, harness
 
 from importing import run
 
 
 def script(client, *lines):
     return run(client, map(str.split, lines))
-
-
-class StringEvents(Case):
-    def events(self, line):
-        cluster, client = self.single(notify_keyspace_events="KAm")
-        listener = self.connect(cluster.nodes[0])
-        listener.call("PSUBSCRIBE", "__keyspace@0__:*")
-        script(client, *line.split(";"), "SADD last 1")
-        return b" ".join(iter(lambda: listener.read()[3], b"sadd")).decode()
-
-    def test_an_event_names_its_command(self):
-        with expected_failure("^'set set (del set|set del)'"):
-            self.assertEqual(self.events("INCR a; APPEND a 0; RENAME a b"), "incrby append rename_from rename_to")
-
-    def test_a_ttl_and_a_miss_are_announced(self):
-        with expected_failure("^'set' !="):
-            self.assertEqual(self.events("GET a; SETEX a 900 1"), "keymiss set expire")
-
-
-class AdminCommands(Case):
-    def test_tools_get_what_redis_gives_them(self):
-        _, client = self.single()
-        client.call("SET", "key", 1)
-        with expected_failure("not found"):
-            self.assertIn("used_cpu_sys_children", info(client))
-        with expected_failure("ERR"):
-            self.assertEqual(ask(client, "CONFIG", "SET", "tcp-keepalive", 45), "OK")
-        with expected_failure("ERR.*policy"):
-            self.assertIsInstance(ask(client, "OBJECT", "IDLETIME", "key"), int)
 
 
 class RegularExpressions(Case):

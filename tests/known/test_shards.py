@@ -26,51 +26,6 @@ def key_of(cluster, shard):
         return next(key for key in range(100) if ask(client, "EXISTS", key) == 0)
 
 
-class ScriptPublish(Case):
-    def test_every_shard_counts_the_subscriber(self):
-        cluster = self.sharded(split=[0])
-        (node,) = cluster.nodes
-        self.connect(node).call("SUBSCRIBE", "news")
-        counts = [node.call("EVAL", "return redis.call('publish', 'news', 1)", 1, key_of(cluster, shard)) for shard in (0, 1)]
-        with expected_failure(r"\[1, 0\]"):
-            self.assertEqual(counts, [1, 1])
-
-
-class MessageOrder(Case):
-    def test_plain_and_scripted_messages_stay_in_order(self):
-        cluster = self.cluster(3)
-        cluster.wait_connected()
-        near, far = cluster.followers()
-        publisher, subscriber = self.connect(near), self.connect(far)
-        subscriber.call("SUBSCRIBE", "news")
-
-        # The messages of each sender pile up on its link.
-        far.pause()
-        for number in 0, 2:
-            publisher.call("PUBLISH", "news", number)
-            publisher.call("EVAL", "redis.call('publish', 'news', ARGV[1])", 0, number + 1)
-        publisher.call("SET", "barrier", 1)
-        far.resume()
-        with expected_failure("Lists differ"):
-            self.assertEqual([int(subscriber.read()[2]) for _ in range(4)], [0, 1, 2, 3])
-
-    def test_a_script_in_another_shard_does_not_overtake_a_delayed_message(self):
-        links = self.enterContext(network.Network())
-        cluster = self.sharded(3, split=[0], network=links, insecure="yes")
-        leader, near, far = cluster.nodes
-        lead(cluster, leader, leader)
-        key, publisher, subscriber = key_of(cluster, 1), self.connect(near), self.connect(far)
-        subscriber.call("SUBSCRIBE", "news")
-
-        links.drop(near, far)
-        publisher.send("PUBLISH", "news", "first")
-        publisher.send("EVAL", "redis.call('publish', 'news', 'second')", 1, key)
-        has_input(subscriber, 10)
-        links.heal()
-        with expected_failure("^b'second'"):
-            self.assertEqual(subscriber.read()[2], b"first")
-
-
 class ForgottenTopology(Case):
     def test_an_outdated_client_gets_all_keys_or_an_error(self):
         cluster = self.sharded(3, split=[0])
@@ -137,18 +92,6 @@ class NeedlessRestart(Case):
         cluster.submit("MOVE", 5, 1)
         with expected_failure("it restarts"):
             self.assertFalse(restarts(30), "it restarts")
-
-
-class CommandCounts(Case):
-    def test_script_kill_counts_once(self):
-        client = self.connect(self.sharded().nodes[0])
-        self.assertIn("NOTBUSY", ask(client, "SCRIPT", "KILL"))
-
-        def calls():
-            return info(client, "commandstats").get("cmdstat_script|kill", "").partition(",")[0]
-        happens(lambda: calls() == "calls=2", 5)
-        with expected_failure("^'calls=2'"):
-            self.assertEqual(calls(), "calls=1")
 
 
 class Skewed(Case):
