@@ -124,6 +124,28 @@ class Rollback(Case, MirrorTest):
         replace(node, self.old)
         release_data.verify(node, PREVIOUS)
 
+    def test_a_follower_of_the_previous_release_applies_writes_with_events_and_misses(self):
+        self.start_old()
+        old = self.cluster.followers()[0]
+        for node in self.cluster.nodes:
+            if node is not old:
+                replace(node, TODAY)
+        if self.cluster.leader() is old:
+            replace(old, self.old)  # Another node takes over.
+        leader = self.cluster.leader()
+        self.assertIsNot(old, leader)
+        leader.call("CONFIG", "SET", "notify-keyspace-events", "KAnm")
+        with old.client(60) as listener:
+            listener.call("SUBSCRIBE", "__keyspace@0__:n")
+            self.assertIsNone(leader.call("GET", "n"))
+            self.assertEqual(1, leader.call("INCR", "n"))
+            self.assertEqual(1, leader.call("DEL", "n"))
+            self.assertEqual([b"new", b"set", b"del"], [listener.read()[2] for _ in range(3)])
+        self.assertEqual(1, old.call("APPEND", "s", "x"))
+        self.assertLess(old.call("OBJECT", "IDLETIME", "s"), 60)
+        self.restart_all(self.old)
+        self.assertEqual([b"s"], old.call("KEYS", "*"))
+
     def test_a_cluster_without_keys_is_not_taken_for_a_new_one(self):
         nodes = self.start_old()
         self.restart_all(TODAY)
