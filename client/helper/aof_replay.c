@@ -29,13 +29,6 @@ struct replayer {
     uint32_t count;
 };
 
-/* The names under which RediSearch logs its commands. */
-static const char *const renamed[][2] = {
-    {"ft._createifnx", "FT.CREATE"},      {"ft._alterifnx", "FT.ALTER"},
-    {"ft._dropindexifx", "FT.DROPINDEX"}, {"ft._aliasaddifnx", "FT.ALIASADD"},
-    {"ft._aliasdelifx", "FT.ALIASDEL"},
-};
-
 static enum ctl_exit fail(const struct replayer *replayer, const char *reason)
 {
     return ctl_complain(replayer->ctl, CTL_REFUSED, "file", "%s: %s", replayer->path, reason);
@@ -95,11 +88,11 @@ static enum ctl_exit flush(struct replayer *replayer)
 static void add(struct replayer *replayer, struct aof_reader *reader)
 {
     struct slice *args = reader->parser.args;
-    replayer->names[replayer->count++] = args[0];
-    for (size_t i = 0; i < sizeof renamed / sizeof renamed[0]; i++) {
-        if (slice_equal_fold(args[0], renamed[i][0])) args[0] = slice_text(renamed[i][1]);
-    }
-    resp_put_command(&replayer->requests, args, reader->parser.arg_count);
+    const struct slice name = args[0];
+    const uint32_t count = aof_translate(args, reader->parser.arg_count);
+    if (count == 0) return;
+    replayer->names[replayer->count++] = name;
+    resp_put_command(&replayer->requests, args, count);
 }
 
 /* ---- the files ------------------------------------------------------------------------------------------ */

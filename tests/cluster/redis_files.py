@@ -112,9 +112,12 @@ def is_alive(pid):
     return False
 
 
-def helpers_of(server):
-    pid = server.process.pid
+def children_of(pid):
     return [int(word) for word in pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def helpers_of(server):
+    return children_of(server.process.pid)
 
 
 def helper_of(server, request):
@@ -170,4 +173,4 @@ class FilesCase(redis_mode.Case):
         library = self.top / "kill_at.so"
         if not library.exists():
             subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=KILL_AT, text=True, check=True)
-        return {"LD_PRELOAD": str(library), "KILL_AT": str(step)}
+        return {"LD_PRELOAD": str(library), "KILL_AT": str(step), "ASAN_OPTIONS": "verify_asan_link_order=0"}

@@ -10,7 +10,7 @@ import time
 import harness
 from certs import Certs
 from harness import Client, Lost, Mount, ReplyError, free_port, wait_until
-from redis_files import FilesCase, content, fill, helper_of, is_alive, persistence
+from redis_files import FilesCase, children_of, content, fill, helper_of, is_alive, persistence
 from redis_mode import Server, UnixClient
 
 NO_SAVE = ("--save", "")
@@ -295,6 +295,22 @@ class Loading(FilesCase):
             self.assertTrue(list(self.dir.glob("flashkv-data/replaced/*-data/identity")), step)
             server.kill()
         self.assertIn(step, range(8, 39))
+
+    def test_a_load_that_is_interrupted_changes_nothing(self):
+        server = self.start()
+        server.call("SET", "old", 1)
+        server.stop()
+        self.place(**{f"key{number}": number for number in range(20_000)})
+        for victim in ("helper", "loader", "server"):
+            server = self.spawn()
+            loader = wait_until("the loader runs", lambda server=server: children_of(server.process.pid), pause=0.001)[0]
+            helper = wait_until("the helper runs", lambda loader=loader: children_of(loader), pause=0.001)[0]
+            os.kill({"helper": helper, "loader": loader, "server": server.process.pid}[victim], signal.SIGKILL)
+            self.assertNotEqual(server.process.wait(30), 0)
+            wait_until("all have ended", lambda pids=(loader, helper): not any(map(is_alive, pids)))
+        self.dump.unlink()
+        self.assertEqual(self.start().call("KEYS", "*"), [b"old"])
+        self.assertEqual(len(list(self.dir.rglob("identity"))), 1)
 
     def test_without_persistence_a_dump_is_loaded_and_changes_nothing(self):
         server = self.start()

@@ -23,6 +23,13 @@ static void as_commands(struct slice bytes)
     CHECK(size <= bytes.size);
     CHECK(aof_measure(slice_of(bytes.data, size), &again) == AOF_END);
     CHECK(again == size);
+
+    struct aof_reader reader = {.rest = bytes};
+    resp_parser_init(&reader.parser);
+    while (aof_next_command(&reader) == AOF_OK)
+        CHECK(aof_translate(reader.parser.args, reader.parser.arg_count) <=
+              reader.parser.arg_count);
+    resp_parser_close(&reader.parser);
 }
 
 static void as_indexes(struct slice bytes)

@@ -75,3 +75,48 @@ enum aof_status aof_measure(struct slice bytes, uint64_t *size)
     resp_parser_close(&reader.parser);
     return status == AOF_END && is_in_transaction ? AOF_TRUNCATED : status;
 }
+
+/* Redis logs the exact trim that it did and the id that it generated. But it keeps LIMIT and IDMP, which clients may
+ * give only without those. */
+static uint32_t drop_stream_options(struct slice *args, uint32_t count)
+{
+    static const char *const flags[] = {"nomkstream", "keepref", "delref", "acked"};
+    bool is_idempotent = false;
+    for (uint32_t at = 2; at + 1 < count;) {
+        const struct slice word = args[at];
+        const bool is_pair = slice_equal_fold(word, "limit") || slice_equal_fold(word, "idmpauto");
+        const uint32_t dropped = is_pair ? 2 : slice_equal_fold(word, "idmp") ? 3 : 0;
+        bool is_flag = false;
+        for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++)
+            is_flag = is_flag || slice_equal_fold(word, flags[i]);
+        if (is_flag) {
+            at++;
+        } else if (slice_equal_fold(word, "maxlen") || slice_equal_fold(word, "minid")) {
+            const struct slice sign = args[at + 1];
+            at += slice_equal_fold(sign, "=") || slice_equal_fold(sign, "~") ? 3 : 2;
+        } else if (dropped > 0 && at + dropped <= count) {
+            is_idempotent = is_idempotent || !slice_equal_fold(word, "limit");
+            count -= dropped;
+            memmove(args + at, args + at + dropped, (count - at) * sizeof *args);
+        } else {
+            /* This is the id. Redis has generated none for a duplicate, which it logs nevertheless. */
+            return is_idempotent && slice_equal_fold(word, "*") ? 0 : count;
+        }
+    }
+    return count;
+}
+
+uint32_t aof_translate(struct slice *args, uint32_t count)
+{
+    /* The names under which RediSearch logs its commands. */
+    static const char *const renamed[][2] = {
+        {"ft._createifnx", "FT.CREATE"},      {"ft._alterifnx", "FT.ALTER"},
+        {"ft._dropindexifx", "FT.DROPINDEX"}, {"ft._aliasaddifnx", "FT.ALIASADD"},
+        {"ft._aliasdelifx", "FT.ALIASDEL"},
+    };
+    for (size_t i = 0; i < sizeof renamed / sizeof renamed[0]; i++) {
+        if (slice_equal_fold(args[0], renamed[i][0])) args[0] = slice_text(renamed[i][1]);
+    }
+    const bool trims = slice_equal_fold(args[0], "xadd") || slice_equal_fold(args[0], "xtrim");
+    return trims ? drop_stream_options(args, count) : count;
+}

@@ -31,5 +31,8 @@ enum aof_status aof_next_command(struct aof_reader *reader);
 bool aof_is_delimiter(const struct aof_reader *reader);
 /* Gives the size of the whole commands and transactions at the start of @bytes. Returns what follows them. */
 enum aof_status aof_measure(struct slice bytes, uint64_t *size);
+/* Rewrites a command that Redis accepts only from its own log into one for clients. Returns the new @count, or 0 if
+ * the command had no effect. */
+uint32_t aof_translate(struct slice *args, uint32_t count);
 
 #endif
