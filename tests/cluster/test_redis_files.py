@@ -16,6 +16,9 @@ from redis_mode import Server, UnixClient
 NO_SAVE = ("--save", "")
 ONLY_AOF = (*NO_SAVE, "--appendonly", "yes")
 
+# None is Debian's Redis. The gate downloads no others.
+RELEASES = (None,) if harness.DETERMINISTIC else (None, "8.8", "valkey")
+
 
 class Saving(FilesCase):
     def test_redis_loads_what_save_has_written(self):
@@ -197,7 +200,7 @@ class Saving(FilesCase):
 
 class Loading(FilesCase):
     def test_a_volume_of_redis_starts(self):
-        for release in (None, "8.8", "valkey"):
+        for release in RELEASES:
             self.dump.unlink(missing_ok=True)
             with self.subTest(release), self.redis(release) as redis:
                 fill(redis)
@@ -351,7 +354,7 @@ class Loading(FilesCase):
 
 class AppendOnly(FilesCase):
     def test_the_file_of_redis_is_replayed(self):
-        for release, preamble in ((None, "yes"), ("8.8", "no"), ("valkey", "yes")):
+        for release, preamble in zip(RELEASES, ("yes", "no", "yes")):
             with self.subTest(release), self.redis(release, "--appendonly", "yes", "--aof-use-rdb-preamble", preamble) as redis:
                 fill(redis)
                 redis.call("SET", "in the base", 1, "PX", 1500)
@@ -384,7 +387,7 @@ class AppendOnly(FilesCase):
 
     def test_redis_and_flashkv_take_turns(self):
         count = 0
-        for release in (None, "8.8", "valkey"):
+        for release in RELEASES:
             for stop in (Server.stop, Server.kill, Server.stop):
                 server = self.start(*ONLY_AOF)
                 self.assertEqual(server.call("INCR", "starts"), count := count + 1)

@@ -50,7 +50,7 @@ class Recorded(BloomTest):
 
     def test_a_server_without_the_module_is_left_unchanged(self):
         run(self.ours, redisbloom.FILTERS)
-        with Redis("8.8") as redis, Client(redis.port, 30) as theirs:
+        with Redis() as redis, Client(redis.port, 30) as theirs:
             output = self.kvctl(self.cluster, "export", f"redis://127.0.0.1:{redis.port}", code=REFUSED)
             self.assertIn("is a Bloom filter, which the target cannot store", output)
             self.assertEqual([], theirs.call("KEYS", "*"))

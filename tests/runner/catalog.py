@@ -31,6 +31,7 @@ PARTS = {
     "cluster.tools": "real processes: backup, import, export, membership, sharding",
     "cluster.operations": "real processes: undo, resizing, standby and health while an application writes",
     "cluster.upgrades": "real processes: clusters and files of earlier releases",
+    "cluster.redis": "real processes: redis-server mode, Redis' files, Bloom filters, the same replies on every shard",
     "cluster.features": "real processes: all other programs of tests/cluster/",
     "known-issues": "each defect of docs/reference/known-issues.md still has its symptom",
     "power": "power loss under the store and real nodes, on ext4 and xfs",
@@ -58,10 +59,11 @@ PROGRAM_PARTS = {
                       "|load|turns|memory.*|shard_memory|buffers|large|values|compaction|start|hosts|booted_copy|crashes|health)",
     "cluster.upgrades": "cluster-(upgrade.*|rollback|golden|released_procedures|moved_or_copied|archive.*|shard_backup|doctor|autopilot)",
     "cluster.operations": "cluster-(undo.*|kvctl_commands|plans|standby_status|doctor_protection|metrics|readiness|page_login)",
-    "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration|same_answers|script_messages"
+    "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
                      "|shard_.*|placement_rules|json_tools|string_tools|top|page|kvbench|advice|administration|securing)",
+    "cluster.redis": "cluster-(redis_.*|sync|bloom|compact_encodings|same_answers|script_messages)",
     "cluster.features": "cluster-.*",
-    "compat.redis": "compat-(.*like_redis|redis_tools)",
+    "compat.redis": "compat-(.*like_redis|redis_tools|events|info)",
     "compat.queues": "compat-(bad_day.*|job_queues|cache_beside_queues|split_applications)",
     "compat.agents": "compat-(agents|agent_frameworks|search_libraries|examples)",
     "compat.clients": "compat-.*",
@@ -96,7 +98,7 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
             "doctor": "release-before", "autopilot": "release-0.4", "doctor_protection": "release-0.4",
             "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",
             "stream_retries": "release-0.4", "upgrade_0_5": "release-0.5", "upgrade_expiry": "release-0.5",
-            "operations": "release-0.5", "abandon_0_5": "release-0.5", "kvctl_commands": "release-0.5"}
+            "operations": "release-0.5", "abandon_0_5": "release-0.5", "redis_upgrade": "release-0.5", "kvctl_commands": "release-0.5"}
 
 # The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
 # tests with real processes, and shards have their own threads only there.
@@ -105,7 +107,8 @@ UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|
               "|resync|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
 SEARCH_UNDER_ASAN = "search|search_aggregate|search_cursors|import_search|copy_.*"
 SERVER_UNDER_ASAN = ("encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
-                     "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback|wait_events|caching|crashes|health")
+                     "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback|wait_events|caching|crashes|health"
+                     "|redis_files|redis_users|redis_parameters|sync|bloom|compact_encodings")
 UNDER_TSAN = ("shard_threads|handoff|cross_shard|migration|router|router_clients|pipeline_order|shard_global"
               "|shard_identity|shard_control|split_ranges|slot_share|script_messages|search|placement_rules|metrics"
               "|search_cursors|encryption|encryption_guards|one_server|health")
@@ -185,7 +188,7 @@ def programs(options: Options) -> Iterator[tuple[str, Step]]:
             yield part, replace(whole, name=f"compat-{name}-split", command=("env", "TEST_SPLIT=1", *whole.command))
 
     # The standard in shard 0, and one split database, for the gate.
-    yield "cluster.tools", program("cluster-same_answers-split", Path("tests/cluster/test_same_answers.py"), options.preset,
+    yield "cluster.redis", program("cluster-same_answers-split", Path("tests/cluster/test_same_answers.py"), options.preset,
                                    folder, options, "has_a_case", "forms_agree", "follower_of_both_shards")
 
     soak = program("soak", Path("tests/soak/test_soak.py"), options.preset, folder, options)

@@ -38,6 +38,8 @@ GATE = [
     *cluster("scripts users lease first_use undo_conflicts bitmaps string_history stored_results search_aggregate"),
     *cluster("encryption redis_server one_server authorization tls tls_peers released_procedures snapshot_reads"),
     *cluster("retention rollback validated_reads wait_events compact_encodings"),
+    *cluster("redis_files redis_upgrade redis_users redis_parameters redis_launchers sync bloom"),
+    "compat-events", "compat-info", "compat-bloom_like_redis",
 ]
 
 # The limits hold for two hardware threads of a 2 GHz Xeon, which needs twice the CPU time that times.txt records.
