@@ -118,8 +118,8 @@ static bool lock_key(struct eval *eval, uint16_t space, struct slice key, bool i
 }
 
 /* Commands reach values, elements and caches only through the items that this function returns.
- * @is_counted: as a hit or a miss. */
-static struct item find(struct eval *eval, struct slice key, bool is_counted)
+ * @is_counted: as a hit or a miss. @is_replaced: see eval_find_to_put(). */
+static struct item find(struct eval *eval, struct slice key, bool is_counted, bool is_replaced)
 {
     const uint16_t space = eval_space(eval, key);
     if (!lock_key(eval, space, key, is_counted)) {
@@ -138,7 +138,7 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
     if (is_counted) eval_note_read(eval, key, item.exists);
 
     if (eval->shard->jobs.running != NULL && stops_if_aborted(eval)) return (struct item){0};
-    if (item.entry != NULL && item.entry->access != eval->shard->idle.stamp)
+    if (!is_replaced && item.entry != NULL && item.entry->access != eval->shard->idle.stamp)
         idle_note(eval, item.entry);
     if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     return item;
@@ -146,12 +146,17 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
 
 FLATTEN struct item eval_peek(struct eval *eval, struct slice key)
 {
-    return find(eval, key, false);
+    return find(eval, key, false, false);
+}
+
+FLATTEN struct item eval_find_to_put(struct eval *eval, struct slice key, bool is_replaced)
+{
+    return find(eval, key, false, is_replaced);
 }
 
 FLATTEN struct item eval_find(struct eval *eval, struct slice key)
 {
-    return find(eval, key, (eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0);
+    return find(eval, key, (eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0, false);
 }
 
 struct moment eval_now(const struct eval *eval)

@@ -110,6 +110,9 @@ struct item {
 struct item eval_find(struct eval *eval, struct slice key);
 /* The same without a hit or a miss. */
 struct item eval_peek(struct eval *eval, struct slice key);
+/* Likewise. @is_replaced: the key is certain to be written if it exists, which ends its idle time on every node, so
+ * the lookup need not be reported (idle.h). */
+struct item eval_find_to_put(struct eval *eval, struct slice key, bool is_replaced);
 /* Deletes some fields of the hash @key that have expired. False: this command cannot. */
 bool eval_expire_fields(struct eval *eval, struct slice key);
 /* Counts a miss of @key, and sends the keyspace notification `keymiss`. */

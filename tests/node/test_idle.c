@@ -62,6 +62,9 @@ TEST(idle, writes_and_touch_count_but_no_touch_and_peeks_do_not)
     expect_about(idle_of(&fixture, "b"), 0);
     expect_about(idle_of(&fixture, "c"), 0);
     expect_about(idle_of(&fixture, "d"), 10);
+    EXPECT_TEXT(fixture_say(&fixture, "EVAL \"redis.call('set','d',1) return "
+                                      "redis.call('object','idletime','d')\" 0"),
+                ":0\r\n");
     fixture_close(&fixture);
 }
 
@@ -117,6 +120,26 @@ TEST(idle, a_peer_learns_of_reads_or_that_it_has_missed_some)
     trio_run(&trio, 300);
     EXPECT_TRUE(idle_on(&trio, 1, "b") <= 1);
     EXPECT_TRUE(idle_on(&trio, 2, "c") >= 3);
+    trio_close(&trio);
+}
+
+TEST(idle, overwrites_count_without_a_report_and_failed_conditions_with_one)
+{
+    static struct trio trio;
+    trio_open(&trio);
+    (void)trio_ask(&trio, 0,
+                   "MSET other 1 a 1 b 1 c 1 d 1 e 1\r\nEVAL \"for i=1,300 do "
+                   "redis.call('set',i..string.rep('k',200),1) end\" 0\r\n",
+                   4000);
+    (void)trio_ask(
+        &trio, 0,
+        "SET a 1\r\nSETEX b 99 1\r\nMSET c 1\r\nSET d 2 NX\r\nSET e 2 IFEQ 3\r\nEVAL \"for "
+        "i=1,300 do redis.call('set',i..string.rep('k',200),1) end\" 0\r\n",
+        200);
+    for (int at = 0; at < 2; at++) {
+        EXPECT_TRUE(idle_on(&trio, at, "other") >= 3);
+        for (char key[] = "a"; key[0] != 'f'; key[0]++) EXPECT_TRUE(idle_on(&trio, at, key) <= 1);
+    }
     trio_close(&trio);
 }
 

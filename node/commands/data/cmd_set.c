@@ -106,7 +106,9 @@ FLATTEN void cmd_set(struct eval *eval)
     bool holds = true;
     if (eval->count > 3 && !set_options(eval, &options)) return;
     if (!eval_value_fits(eval, eval->args[2].size)) return;
-    struct item item = eval_find(eval, eval->args[1]);
+    const bool is_replaced = !options.get && !options.if_absent && !options.if_revision &&
+                             options.condition.kind == CMD_IF_NONE;
+    struct item item = eval_find_to_put(eval, eval->args[1], is_replaced);
     if (options.condition.kind != CMD_IF_NONE &&
         !cmd_condition_check(eval, &item, &options.condition, &holds))
         return;
@@ -137,7 +139,7 @@ static void set_for(struct eval *eval, enum expiry_kind kind)
     struct set_options options = {.expiry_kind = kind, .expiry_at = 2};
     if (!set_expiry(eval, &options)) return;
     if (!eval_value_fits(eval, eval->args[3].size)) return;
-    const struct item item = eval_find(eval, eval->args[1]);
+    const struct item item = eval_find_to_put(eval, eval->args[1], true);
     eval_put_as(eval, eval->args[1], eval->args[3], options.expiry_ms, &item, EVENT_SET_EXPIRE);
     eval_ok(eval);
 }
@@ -212,7 +214,7 @@ static bool pairs_fit(struct eval *eval)
 static void put_pairs(struct eval *eval)
 {
     for (uint32_t i = 1; i < eval->count; i += 2) {
-        const struct item item = eval_find(eval, eval->args[i]);
+        const struct item item = eval_find_to_put(eval, eval->args[i], true);
         eval_put(eval, eval->args[i], eval->args[i + 1], 0, &item);
     }
 }
