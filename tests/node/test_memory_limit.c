@@ -99,13 +99,12 @@ TEST(memory_limit, consumers_grow_only_within_the_reserve)
 {
     uint32_t taken = 0;
     begin_limited();
-    fixture.config.block_entry_count = 0; /* A pop from a packed `active` would add a mask. */
     fill();
     while (run(TAKE_JOB)[0] != '-') taken++;
     EXPECT_LT(500, taken);
     EXPECT_BEGINS(run(TAKE_JOB), OOM);
     EXPECT_LT(memory_index_size(shard()), MIB + 160 * KIB);
-    EXPECT_TEXT(ask("rpop active"), "$1 1 ");
+    EXPECT_TEXT(ask("rpop active"), "$1 1 "); /* If the list is packed, this adds a mask. */
     EXPECT_TEXT(ask("del active"), ":1 ");
     end();
 }

@@ -97,6 +97,8 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
     struct growth *growth = eval->write_set != NULL ? &eval->write_set->growth : &shard->growth;
     if (effect_is_internal(effect)) return; /* Those keys have limits of their own. */
     growth->removes |= is_removal(eval);
+    growth->is_pop = eval->whole == NULL &&
+                     (eval->command->flags & (CMD_POPS | CMD_MOVES)) == CMD_POPS;
     if (effect->kind == EFFECT_FLUSH) return;
     const struct footprint before = footprint_before(shard, effect);
     struct footprint after = before;
@@ -143,7 +145,8 @@ static bool fits_memory(const struct shard *shard, const struct growth *growth)
 {
     enum memory_use use = MEMORY_WRITE;
     if (growth->removes || growth->data_size <= 0 || eviction_frees_index(&shard->eviction))
-        use = growth->removes && growth->is_staged ? MEMORY_STAGED_REMOVAL : MEMORY_DRAIN;
+        use = growth->removes && (growth->is_staged || growth->is_pop) ? MEMORY_STAGED_REMOVAL
+                                                                       : MEMORY_DRAIN;
     return memory_admits(shard, use, growth->index_size > 0 ? (uint64_t)growth->index_size : 0);
 }
 

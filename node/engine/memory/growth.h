@@ -33,6 +33,7 @@ struct growth {
     uint64_t search_id; /* Identifies the command to memory.estimate_search; 0: not yet. */
     bool is_staged;     /* The growth is a shadow collection or a prewrite. */
     bool removes;       /* It has popped, moved, acknowledged or deleted something. */
+    bool is_pop;        /* It is a single pop, which can add nothing but the mask of a block. */
     /* The part of data_size in databases that are over their budget (eviction_is_full()). */
     int64_t full_size;
     bool drains_full; /* It removes something from such a database. */

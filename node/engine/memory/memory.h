@@ -28,7 +28,7 @@ enum memory_use {
     MEMORY_CACHE_BULK,     /* The same, while eviction makes space. */
     MEMORY_WRITE,          /* A command that grows the data. */
     MEMORY_DRAIN,          /* One that also removes something, or that eviction makes space for. */
-    MEMORY_STAGED_REMOVAL, /* A removal that is too large for one entry. */
+    MEMORY_STAGED_REMOVAL, /* A removal that is too large for one entry, or a plain pop. */
 };
 
 struct memory {
