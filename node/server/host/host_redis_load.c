@@ -135,15 +135,17 @@ enum err host_redis_load_run(struct host_options *options, const struct redis_co
                              const struct host_redis_data *data, enum host_redis_load load,
                              char *message)
 {
-    char target[CONFIG_PATH_MAX], path[CONFIG_PATH_MAX + 16];
+    char target[CONFIG_PATH_MAX], path[CONFIG_PATH_MAX];
     char reason[ERR_MESSAGE_SIZE];
     struct host_redis_loader loader = {.conf = conf, .load = load};
     const char *name = load == HOST_REDIS_LOAD_RDB ? conf->dbfilename : "the append-only file";
     (void)snprintf(target, sizeof target, "%s", conf->config->data);
     for (size_t size = strlen(target); size > 1 && target[size - 1] == '/';) target[--size] = 0;
     /* Every start deletes what a crash has left in an instance's temporary directory. */
-    (void)snprintf(path, sizeof path, "%s%s", data->is_open ? data->instance : target,
-                   data->is_open ? "/" HOST_REDIS_DATA_TEMPORARY : ".loading");
+    if (snprintf(path, sizeof path, "%s%s", data->is_open ? data->instance : target,
+                 data->is_open ? "/" HOST_REDIS_DATA_TEMPORARY : ".loading") >= (int)sizeof path)
+        return err_say(ERR_INVALID, message,
+                       "cannot load %.60s: the path of the data directory is too long", name);
 
     host_log_printf(1, "rdb_loaded", "loading %s", name);
     bool ok = build(options, &loader, path, reason);
