@@ -1,6 +1,7 @@
 """every_command.py - sends every command of the table to a node, and leaves data of every kind."""
 
 import os
+import re
 import sys
 
 import harness
@@ -40,11 +41,20 @@ class Driver(command_driver.Target):
     def run(self, dataset):
         """Afterwards, its keys get names that the next dataset does not use."""
         self.size = 3 * dataset.usual_size
-        self.send_all(dataset.load(self.size))
+        is_loaded = True
+        try:
+            self.send_all(dataset.load(self.size))
+        except command_driver.Failed as error:
+            if "kvctl upgrade finalize" not in str(error):
+                raise
+            is_loaded = False
+            yield dataset.name
         for case in dataset.cases:
             try:
                 self.run_round(case, 1, is_measured=False)
             except command_driver.Failed as error:
+                if not is_loaded:
+                    continue
                 if "kvctl upgrade finalize" not in str(error):
                     raise
                 yield case.request
@@ -52,8 +62,18 @@ class Driver(command_driver.Target):
                               for key in self.client.call("KEYS", "[^~]*")])
 
 
+def start_of_file(client):
+    """SYNC sends empty lines and a file that is no RESP reply, and then closes the connection."""
+    client.send("SYNC")
+    received = b""
+    while not received.lstrip().startswith(b"-") and (more := client.socket.recv(65536)):
+        received += more
+    assert re.match(rb"\n*\$\d+\r\nREDIS", received), received[:200]
+    return b"REDIS"
+
+
 def send_all(node):
-    """Returns the requests that were rejected until the upgrade is finalized."""
+    """Returns the datasets and requests that were rejected until the upgrade is finalized."""
     with node.client(60) as client:
         driver = Driver(client)
         table = driver.commands()
@@ -61,7 +81,8 @@ def send_all(node):
     for line in map(str.strip, OTHERS.split("|")):
         commands = command_driver.parse(line.removeprefix("?"))
         with node.client(60) as client:
-            errors = [reply for reply in client.pipeline(commands) if isinstance(reply, harness.ReplyError)]
+            replies = [start_of_file(client)] if line == "?SYNC" else client.pipeline(commands)
+        errors = [reply for reply in replies if isinstance(reply, harness.ReplyError)]
         assert line.startswith("?") or not errors, f"{line}: {errors}"
         rejected += [line[1:] for error in errors if "kvctl upgrade finalize" in str(error)]
         driver.sent |= {command[0].lower() for command in commands}

@@ -50,16 +50,6 @@ def is_refusal(reply):
     return isinstance(reply, Error) and bool(REFUSAL.match(reply))
 
 
-def start_of_file(client):
-    """SYNC sends empty lines and a file that is no RESP reply, and then closes the connection."""
-    client.send("SYNC")
-    received = b""
-    while not received.lstrip().startswith(b"-") and (more := client.socket.recv(65536)):
-        received += more
-    assert re.match(rb"\n*\$\d+\r\nREDIS", received), received[:200]
-    return b"REDIS"
-
-
 def without_numbers(reply):
     if isinstance(reply, list):
         return [without_numbers(item) for item in reply]
@@ -132,7 +122,7 @@ class Recorder(command_driver.Target):
 
     def ask(self, client, command, form):
         if form == DIRECT and command == ["SYNC"]:
-            return start_of_file(client)
+            return every_command.start_of_file(client)
         if form == DIRECT:
             return self.exchange(client, command)[0]
         if form == SCRIPT:

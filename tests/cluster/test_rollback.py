@@ -96,7 +96,7 @@ class Rollback(Case, MirrorTest):
         self.start_old_tool(archive, standby.start(), "import", "--follow").wait_for("following changes")
         self.replace_all(TODAY)
 
-        self.assertEqual([" ".join(NEW_FEATURE)], every_command.send_all(nodes[0]))
+        self.assertEqual(["bloom", " ".join(NEW_FEATURE)], every_command.send_all(nodes[0]))
         self.expect_version(PREVIOUS_VERSION)
         self.assertIn("rollback to 0.5 possible", self.cluster.kvctl("status").stdout)
         nodes[0].call("SET", "last", 1, timeout=60)
