@@ -8,19 +8,20 @@ import re
 
 UNLOCK = "c3f8721cbb97f72bc19e972846bd7aaf91901658"  # the script with which redis-py gives a lock back
 
+# No TTL may end while a test runs, because same_answers.py compares the replies.
 CALLS = [call.split() for call in f"""
     APPEND <w> x, COPY <r> <w>, DECR <rw>, DECRBY <rw> 1, DEL <w> <w>, DELEX <rw> IFEQ x, DELIFEQ <rw> x, DIGEST <r>,
     EVAL x 1 <rw> x, EVAL_RO x 1 <r> x, EVALSHA {UNLOCK} 2 <rw> <rw> x, EVALSHA_RO {"0" * 40} 1 <r> x, EXISTS <e> <e>,
     FCALL x 1 <rw> x, FCALL_RO x 1 <r> x,
-    EXPIRE <w> 99, EXPIREAT <w> 9, EXPIRETIME <r>, GET <r>, GETDEL <rw>, GETEX <rw>, GETRANGE <r> 0 1, GETSET <rw> 1,
+    EXPIRE <w> 9000, EXPIREAT <w> 9, EXPIRETIME <r>, GET <r>, GETDEL <rw>, GETEX <rw>, GETRANGE <r> 0 1, GETSET <rw> 1,
     INCR <rw>, INCRBY <rw> 1, INCRBYFLOAT <rw> 1, KV.GET <r>, KV.GET <r> AT 1, KV.HISTORY <r>, KV.LOCK <rw> 1 me,
     KV.NEWER <e> 1, KV.ONCE id 1 GET <r>, KV.RANGE <r> <same>, KV.RENEW <rw> 1 me, KV.REPAIR <rw>, KV.UNLOCK <rw> me,
     KV.TXN IF 1 EXISTS <r> THEN 1 2 DEL <w> ELSE 1 2 GET <r>, KV.WATCH KEY <r>, KV.WATCH PREFIX <r>,
     KV.WATCH RANGE <r> <same>, MEMORY USAGE <e>, MGET <r> <r>, MOVE <rw> 1, MSET <w> 1 <w> 1, MSETNX <w> 1 <w> 1,
-    MSETEX 2 <w> 1 <w> 1 EX 99,
-    OBJECT ENCODING <e>, PERSIST <w>, PEXPIRE <w> 99, PEXPIREAT <w> 9, PEXPIRETIME <r>, PSETEX <w> 99 1, PTTL <r>,
-    RENAME <rw> <w>, RENAMENX <rw> <w>, SET <w> 1, SET <w> get NX EX 9, SET <rw> 1 GET, SET <rw> 1 IFEQ 1,
-    SETEX <w> 9 1, SETNX <w> 1, SETRANGE <w> 0 1, STRLEN <e>, SUBSTR <r> 0 1, TOUCH <e> <e>, TTL <r>, TYPE <e>,
+    MSETEX 2 <w> 1 <w> 1 EX 9000,
+    OBJECT ENCODING <e>, PERSIST <w>, PEXPIRE <w> 9000000, PEXPIREAT <w> 9, PEXPIRETIME <r>, PSETEX <w> 9000000 1, PTTL <r>,
+    RENAME <rw> <w>, RENAMENX <rw> <w>, SET <w> 1, SET <w> get NX EX 9000, SET <rw> 1 GET, SET <rw> 1 IFEQ 1,
+    SETEX <w> 9000 1, SETNX <w> 1, SETRANGE <w> 0 1, STRLEN <e>, SUBSTR <r> 0 1, TOUCH <e> <e>, TTL <r>, TYPE <e>,
     UNLINK <w> <w>, WATCH <e> <e>,
 
     BITCOUNT <r>, BITFIELD <r> GET u8 0, BITFIELD <rw> GET u8 0 SET u8 0 1, BITFIELD <rw> INCRBY u8 0 1,
@@ -33,9 +34,9 @@ CALLS = [call.split() for call in f"""
     LMPOP 2 <rw> <rw> LEFT, LPOP <rw>, LPOS <r> x, LPUSH <w> x, LPUSHX <w> x, LRANGE <r> 0 1, LREM <w> 0 x, LSET <w> 0 x,
     LTRIM <w> 0 1, RPOP <rw>, RPOPLPUSH <rw> <w>, RPUSH <w> x, RPUSHX <w> x,
 
-    HDEL <w> x, HEXISTS <e> x, HEXPIRE <w> 9 FIELDS 1 x, HEXPIREAT <w> 9 FIELDS 1 x, HEXPIRETIME <r> FIELDS 1 x,
+    HDEL <w> x, HEXISTS <e> x, HEXPIRE <w> 9000 FIELDS 1 x, HEXPIREAT <w> 9 FIELDS 1 x, HEXPIRETIME <r> FIELDS 1 x,
     HGET <r> x, HGETALL <r>, HGETDEL <rw> FIELDS 1 x, HGETEX <rw> FIELDS 1 x, HINCRBY <rw> x 1, HINCRBYFLOAT <rw> x 1,
-    HKEYS <r>, HLEN <e>, HMGET <r> x, HMSET <w> x 1, HPERSIST <w> FIELDS 1 x, HPEXPIRE <w> 9 FIELDS 1 x,
+    HKEYS <r>, HLEN <e>, HMGET <r> x, HMSET <w> x 1, HPERSIST <w> FIELDS 1 x, HPEXPIRE <w> 9000000 FIELDS 1 x,
     HPEXPIREAT <w> 9 FIELDS 1 x, HPEXPIRETIME <r> FIELDS 1 x, HPTTL <r> FIELDS 1 x, HRANDFIELD <r>, HSCAN <r> 0,
     HSET <w> x 1, HSETEX <w> FIELDS 1 x 1, HSETNX <w> x 1, HSTRLEN <e> x, HTTL <r> FIELDS 1 x, HVALS <r>,
 
