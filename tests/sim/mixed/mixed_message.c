@@ -75,6 +75,18 @@ static bool is_overtaken(const struct mixed_op *write, const struct mixed_delive
                                  : write->executed_at > delivery->time;
 }
 
+/* The clients' own PSUBSCRIBE * matches the channel too. */
+static int64_t patterns_before(const struct mixed *mixed, const struct mixed_op *op)
+{
+    int64_t count = 0;
+    for (uint32_t id = 0; id < mixed_op_count(mixed); id++) {
+        const struct mixed_op *other = mixed_op_at(mixed, id);
+        count += other->sent_ms <= op->answered_ms && other->part_count == 1 &&
+                 mixed_form_is(other->parts, "psubscribe");
+    }
+    return count;
+}
+
 static void check_count(struct mixed *mixed, const struct mixed_delivery *delivery)
 {
     const struct mixed_op *op = delivery->op;
@@ -86,7 +98,9 @@ static void check_count(struct mixed *mixed, const struct mixed_delivery *delive
         rest = slice_of(rest.data + size, rest.size - size);
         CHECK(resp_skip(rest, &size) == RESP_OK);
     }
-    if (!slice_equal(slice_of(rest.data, size), slice_text(":1\r\n")))
+    int64_t count = 0;
+    if (rest.data[0] != RESP_INT || !slice_int64(slice_of(rest.data + 1, size - 3), &count) ||
+        count < 1 || (count > 1 && count > 1 + patterns_before(mixed, op)))
         sim_fail(mixed->sim, "message %u of operation %u has not counted its subscriber",
                  delivery->part, op->id);
 }
