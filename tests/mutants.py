@@ -651,8 +651,8 @@ MUTANTS = [
     (
         "once: what was answered is not remembered",
         "node/transactions/cmd_once.c",
-        "        remember(once, *entry);\n",
-        "        if (entry->sequence % 2 == 1) remember(once, *entry);\n",
+        "    remember(once, entry);\n",
+        "    if (entry.sequence % 2 == 1) remember(once, entry);\n",
         ["sim", "test_once"],
     ),
     (
@@ -700,8 +700,8 @@ MUTANTS = [
     (
         "once: what was answered is forgotten too soon",
         "node/transactions/cmd_once.c",
-        "        return eval->now.log_ms + eval->shard->config->once_retention_ms;\n",
-        "        return eval->now.log_ms + 1000;\n",
+        "eval->now.log_ms + eval->shard->config->once_retention_ms;\n",
+        "eval->now.log_ms + 1000;\n",
         ["sim"],
     ),
     (

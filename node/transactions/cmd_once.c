@@ -7,6 +7,12 @@
  * The newest ONCE_WINDOW answers of a client are kept, until nothing was heard of it for `once-retention`. A command
  * that comes again after that is executed again, unless the client's sequences are times (node/engine/once_timed.h).
  *
+ * The record is in the shard of the command's first key, where a retry on its own looks for it. A transaction with
+ * another coordinator calls that shard before and after the command:
+ *
+ *   RECORD_COMMAND first-key record-key sequence hash         true if the command must be executed, or else its answer
+ *   RECORD_COMMAND first-key record-key sequence hash reply   true once the reply is remembered
+ *
  *   value   u8 form (1)   u64 highest sequence that is forgotten, 0: none   entries, the lowest sequence first
  *   entry   u64 sequence   u32 hash of database and command   u32 size, the reply as RESP2 */
 #include "node/transactions/cmd_once.h"
@@ -17,6 +23,8 @@
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/within.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/once_timed.h"
 #include "node/engine/shard.h"
@@ -24,15 +32,20 @@
 #include "node/engine/slots/ownership_guard.h"
 #include "node/transactions/eval_job.h"
 #include "node/transactions/eval_nested.h"
+#include "node/transactions/planner/planner.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 
+#define RECORD_COMMAND "\r\nonce-record"
+#define RECORD_PREFIX RESERVED_PREFIX "once:"
 #define ONCE_FORM 1u
 #define ONCE_WINDOW 8u
 #define ONCE_USER_SIZE 12u /* of the hash of its name: a flush has to carry all these keys */
 #define ONCE_ID_SIZE_MAX 128u
 #define ONCE_REPLY_SIZE_MAX (16u * KIB)
 #define ONCE_VALUE_SIZE_USUAL (4u * KIB) /* of more than that only the newest answer stays */
+
+void cmd_once_record(struct eval *eval);
 
 struct once_entry {
     uint64_t sequence;
@@ -157,8 +170,7 @@ static bool arguments_fit(struct eval *eval, uint64_t *sequence)
     char text[192];
     int64_t number = 0;
     const struct slice id = eval->args[1];
-    const bool is_qualified = eval->session->kind == SESSION_PARTICIPANT;
-    if (id.size == 0 || id.size > ONCE_ID_SIZE_MAX + (is_qualified ? 1 + ONCE_USER_SIZE : 0)) {
+    if (id.size == 0 || id.size > ONCE_ID_SIZE_MAX) {
         return eval_error(eval, "ERR a client id must be 1 to 128 bytes long");
     }
     if (!slice_int64(eval->args[2], &number) || number < 1) {
@@ -209,31 +221,130 @@ static void refuse(struct eval *eval, bool is_long)
                                "executed, see once-retention");
 }
 
-static uint64_t expiry_of(struct eval *eval, const struct once *once)
+static bool is_timed(struct slice key)
 {
-    if (!once_timed_is(eval->args[1])) {
-        return eval->now.log_ms + eval->shard->config->once_retention_ms;
-    }
-    return once_timed_expiry_ms(eval, once->entries[once->count - 1].sequence);
+    const uint64_t id_offset = sizeof RECORD_PREFIX - 1;
+    return once_timed_is(slice_of(key.data + id_offset, key.size - id_offset));
 }
 
-/* The command, and what is remembered of it. */
-static void carry_out(struct eval *eval, struct slice key, struct once *once,
-                      struct once_entry *entry, struct buf *reply)
+/* False as for eval_value(). */
+static bool load(struct eval *eval, struct slice key, struct once *once)
+{
+    struct slice stored;
+    struct item item = eval_find(eval, key);
+    if (!item.exists) return true;
+    if (!eval_value(eval, &item, &stored)) return false;
+    return read_record(once, stored) ||
+           eval_error(eval, "ERR the stored record of this client has an unexpected format: "
+                            "nothing was executed");
+}
+
+/* Adds @entry to the record, whose new @value it encodes. False if there is no room. */
+static bool store(struct eval *eval, struct slice key, struct once *once, struct once_entry entry,
+                  struct buf *value)
+{
+    const struct item item = eval_find(eval, key); /* The command may have been a flush. */
+    remember(once, entry);
+    write_record(once, value);
+    if (!eval_reserved_room(eval, !item.exists, value->size)) return false;
+    const uint64_t expiry_ms = is_timed(key)
+                                   ? once_timed_expiry_ms(eval,
+                                                          once->entries[once->count - 1].sequence)
+                                   : eval->now.log_ms + eval->shard->config->once_retention_ms;
+    eval_put(eval, key, buf_slice(value), expiry_ms, &item);
+    return true;
+}
+
+/* ---- a record in another shard -------------------------------------------------------------------------- */
+
+/* Sends the reply of @entry too, if it has one. Returns as planner_call_owner(). */
+static bool call_owner(struct eval *eval, struct slice first_key, struct slice key,
+                       const struct once_entry *entry)
+{
+    uint8_t sequence[sizeof entry->sequence];
+    uint8_t hash[sizeof entry->hash];
+    put_u64(sequence, entry->sequence);
+    put_u32(hash, entry->hash);
+    const struct slice args[] = {
+        slice_text(RECORD_COMMAND),  first_key,   key, slice_of(sequence, sizeof sequence),
+        slice_of(hash, sizeof hash), entry->reply};
+    return planner_call_owner(eval, first_key, args, entry->reply.size > 0 ? 6 : 5);
+}
+
+static bool store_in_owner(struct eval *eval, struct slice first_key, struct slice key,
+                           const struct once_entry *entry)
+{
+    const uint64_t begin = eval->out->size;
+    if (call_owner(eval, first_key, key, entry)) return true;
+    eval->out->size = begin; /* The record was readable a moment ago, so it lacks room. */
+    return false;
+}
+
+static bool is_record_call(const struct eval *eval)
+{
+    return eval->count <= 6 && eval_key_can_exist(eval->args[1]) && !reserved_key(eval->args[1]) &&
+           eval_key_can_exist(eval->args[2]) &&
+           slice_has_prefix(eval->args[2], slice_of(RECORD_PREFIX, sizeof RECORD_PREFIX - 1)) &&
+           eval->args[3].size == sizeof(uint64_t) && eval->args[4].size == sizeof(uint32_t) &&
+           (eval->count == 5 ||
+            (eval->args[5].size <= ONCE_REPLY_SIZE_MAX && is_reply(eval->args[5])));
+}
+
+/* False after a reply, or if it waits. */
+static bool serve_record(struct eval *eval, struct once *once, struct buf *value)
+{
+    const struct slice key = eval->args[2];
+    struct once_entry entry = {.sequence = get_u64(eval->args[3].data),
+                               .hash = get_u32(eval->args[4].data)};
+    /* The lock keeps the slot in this shard, even if the command does not use its first key. */
+    if (!ownership_admits_key(eval, eval->args[1])) return false;
+    (void)eval_peek(eval, eval->args[1]);
+    if (!load(eval, key, once) || is_answered(eval, once, entry.sequence, entry.hash)) return false;
+    if (eval->count == 5) return !is_timed(key) || once_timed_admits(eval, entry.sequence);
+    entry.reply = eval->args[5];
+    if (store(eval, key, once, entry, value)) return true;
+    refuse(eval, false);
+    return false;
+}
+
+void cmd_once_record(struct eval *eval)
+{
+    struct buf bytes = {0};
+    struct buf value = {0};
+    if (eval->session->kind != SESSION_PARTICIPANT || !is_record_call(eval)) {
+        eval_syntax_error(eval);
+        return;
+    }
+    if (serve_record(eval, &(struct once){.bytes = &bytes}, &value)) buf_text(eval->out, "#t\r\n");
+    buf_close(&bytes);
+    buf_close(&value);
+}
+
+/* ---- execution ------------------------------------------------------------------------------------------ */
+
+/* False after a reply, or if it waits. */
+static bool admits(struct eval *eval, struct slice foreign_key, struct slice key,
+                   const struct once_entry *entry)
+{
+    if (foreign_key.size > 0) return call_owner(eval, foreign_key, key, entry);
+    if (!is_timed(key)) return true;
+    if (!once_timed_admits(eval, entry->sequence)) return false;
+    /* The eviction scans the keydir, so it must not pause. */
+    if (eval->write_set == NULL && !eval_find(eval, key).exists) once_timed_evict(eval);
+    return true;
+}
+
+/* The command, and what is remembered of it. @foreign_key is empty if the record is in this shard. */
+static void carry_out(struct eval *eval, struct slice foreign_key, struct slice key,
+                      struct once *once, struct once_entry *entry, struct buf *reply)
 {
     struct eval_mark mark;
     struct buf local = {0};
     const int protocol = eval->protocol;
-    struct item item = eval_find(eval, key);
-    const bool is_new = !item.exists;
     eval_mark_transaction(eval, &mark);
-    if (once_timed_is(eval->args[1])) {
-        if (!once_timed_admits(eval, entry->sequence)) {
-            if (eval->waits) eval_rollback(eval, &mark);
-            return;
-        }
-        /* The eviction scans the keydir, so it must not pause. */
-        if (is_new && eval->write_set == NULL) once_timed_evict(eval);
+    if (!admits(eval, foreign_key, key, entry)) {
+        if (eval->waits) eval_rollback(eval, &mark);
+        return;
     }
     eval->protocol = 2;
     const bool ok = eval_nested(eval, eval->args + 3, eval->count - 3, reply);
@@ -248,14 +359,8 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
                                    (eval->failure == EVAL_REJECTED && is_error));
     if (ok && !is_long && !has_failed) {
         entry->reply = buf_slice(reply);
-        remember(once, *entry);
-        write_record(once, value);
-        has_room = eval_reserved_room(eval, is_new, value->size);
-        const uint64_t expiry_ms = has_room ? expiry_of(eval, once) : 0;
-        item = eval_find(eval, key); /* The command may have been a flush. */
-        if (has_room) {
-            eval_put(eval, key, buf_slice(value), expiry_ms, &item);
-        }
+        has_room = foreign_key.size > 0 ? store_in_owner(eval, foreign_key, key, entry)
+                                        : store(eval, key, once, *entry, value);
     }
     if (has_room && !eval->overflows) {
         put_reply(eval, entry->reply);
@@ -269,19 +374,12 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
     eval_job_buf_close(eval, value);
 }
 
-static void run(struct eval *eval, struct slice key, struct once *once, uint64_t sequence)
+/* Even with a @foreign_key, this shard may have the answer: release 0.5 kept that of a KV.TXN in the coordinator. */
+static void run(struct eval *eval, struct slice foreign_key, struct slice key, struct once *once,
+                uint64_t sequence)
 {
     struct buf local = {0};
-    struct slice stored;
-    struct item item = eval_find(eval, key);
-    if (item.exists) {
-        if (!eval_value(eval, &item, &stored)) return;
-        if (!read_record(once, stored)) {
-            eval_error(eval, "ERR the stored record of this client has an unexpected format: "
-                             "nothing was executed");
-            return;
-        }
-    }
+    if (!load(eval, key, once)) return;
     struct once_entry entry = {.sequence = sequence,
                                .hash = hash_of(eval->selected, eval->args + 3, eval->count - 3)};
     if (is_answered(eval, once, sequence, entry.hash)) return;
@@ -291,24 +389,56 @@ static void run(struct eval *eval, struct slice key, struct once *once, uint64_t
         return;
     }
     struct buf *reply = eval_job_buf(eval, &local);
-    carry_out(eval, key, once, &entry, reply);
+    carry_out(eval, foreign_key, key, once, &entry, reply);
     eval_job_buf_close(eval, reply);
+}
+
+/* Returns the key by which the router sends this KV.ONCE on its own. It may be empty. */
+static struct slice first_key_of(const struct eval *eval)
+{
+    struct within within;
+    struct getkeys_part part;
+    struct slice key = {0};
+    within_init(&within, eval->command, eval->args, eval->count);
+    for (const struct command *command;
+         key.size == 0 && (command = within_next(&within, &part)) != NULL;)
+        key = getkeys_first(command, part.args, part.count);
+    if (within.keys.size > 0) key = ((const struct getkeys_key *)(void *)within.keys.data)->key;
+    within_close(&within);
+    return key;
+}
+
+/* Returns the command's first key if another shard than its transaction's coordinator must keep the record. */
+static struct slice foreign_key_of(const struct eval *eval)
+{
+    if (eval->whole == NULL || !planner_is_active(eval) ||
+        !cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE))
+        return (struct slice){0};
+    const struct slice key = first_key_of(eval);
+    return eval_key_can_exist(key) && !reserved_key(key) &&
+                   ownership_is_foreign(eval->shard, eval->database, key)
+               ? key
+               : (struct slice){0};
 }
 
 /* Only the records of the shard that owns the command's slot are complete. */
 static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
 {
     const struct command *command = command_find(inner[0]);
-    const struct slice key = getkeys_first(command, inner, eval->count - 3);
+    const bool looks_within = command->kind == COMMAND_KV_TXN && eval->whole != NULL &&
+                              cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE);
+    const struct slice key = looks_within ? first_key_of(eval)
+                                          : getkeys_first(command, inner, eval->count - 3);
     /* An ordinary command without a key, such as FLUSHDB, has the slot of the empty key. */
     if (key.size == 0 && (command->kind != COMMAND_ORDINARY || eval->whole != NULL)) return true;
-    /* The planner could not send it to the key's shard, and a retry on its own would not find the record here. */
-    if (eval->whole != NULL && distributed_is_promoted(&eval->session->head) &&
-        ownership_is_foreign(eval->shard, eval->database, key))
-        return eval_error(
-            eval, "ERR KV.ONCE inside a transaction cannot start this command in another shard "
-                  "than that of the transaction's first key: put KV.ONCE around KV.TXN instead");
-    return ownership_admits_key(eval, key);
+    if (eval->whole == NULL || !distributed_is_promoted(&eval->session->head) ||
+        !ownership_is_foreign(eval->shard, eval->database, key))
+        return ownership_admits_key(eval, key);
+    if (!eval_key_can_exist(key) || reserved_key(key)) return true; /* No shard has it. */
+    /* A participant of release 0.5 cannot keep the record. */
+    return eval_error(eval, "ERR KV.ONCE inside a transaction needs a key in the same shard as the "
+                            "transaction's first key until kvctl upgrade finalize has run: put "
+                            "KV.ONCE around KV.TXN instead");
 }
 
 /* Such a command may be repeated anyway, and its user may have no right to put anything into the log. */
@@ -319,27 +449,17 @@ static bool needs_no_record(const struct eval *eval)
            !cmd_kv_txn_may_write(command_find(inner[0]), inner, eval->count - 3);
 }
 
-void cmd_once_put_id(const struct session *session, struct slice id, struct buf *out)
+static void put_id(const struct session *session, struct slice id, struct buf *out)
 {
     struct password name;
     buf_append(out, id.data, id.size);
-    if (session->kind == SESSION_PARTICIPANT || session->login->name == NULL) return;
+    if (session->login->name == NULL) return;
 
     /* Each user has ids of its own: longer ones than default can name. */
     for (uint64_t size = id.size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(out, 0);
     buf_u8(out, (uint8_t)id.size);
     password_sha256(slice_text(session->login->name), &name);
     buf_append(out, name.hash, ONCE_USER_SIZE);
-}
-
-const struct command *cmd_once_recorded_command(const struct eval *eval)
-{
-    char text[192];
-    const struct command *command = command_find(eval->args[3]);
-    if (eval->args[1].size == 0 || eval->args[1].size > ONCE_ID_SIZE_MAX ||
-        cmd_parts_unfit(command, eval->args + 3, eval->count - 3, text, sizeof text) != NULL)
-        return NULL;
-    return needs_no_record(eval) ? NULL : command;
 }
 
 void cmd_kv_once(struct eval *eval)
@@ -356,12 +476,13 @@ void cmd_kv_once(struct eval *eval)
         if (eval->overflows && !eval->waits) eval_overflow(eval);
         return;
     }
-    if (eval->shard->ownership != NULL && !is_owned(eval, inner)) return;
+    const struct slice foreign_key = foreign_key_of(eval);
+    if (foreign_key.size == 0 && eval->shard->ownership != NULL && !is_owned(eval, inner)) return;
     struct buf *key = eval_job_buf(eval, &locals[0]);
     struct once once = {.bytes = eval_job_buf(eval, &locals[1])};
     eval_reserved_key(key, "once:", slice_text(""));
-    cmd_once_put_id(eval->session, eval->args[1], key);
-    run(eval, buf_slice(key), &once, sequence);
+    put_id(eval->session, eval->args[1], key);
+    run(eval, foreign_key, buf_slice(key), &once, sequence);
     eval_job_buf_close(eval, once.bytes);
     eval_job_buf_close(eval, key);
 }
@@ -389,11 +510,9 @@ static void merge_entries(struct once *once, const struct once *other)
 static enum err put_merged(struct eval *eval, struct slice key, const struct once *once,
                            struct slice value, uint64_t expiry_ms)
 {
-    const uint64_t id_offset = sizeof RESERVED_PREFIX "once:" - 1;
-    const bool is_timed = once_timed_is(slice_of(key.data + id_offset, key.size - id_offset));
     const uint64_t highest = once->count > 0 ? once->entries[once->count - 1].sequence
                                              : once->forgotten;
-    if (is_timed) {
+    if (is_timed(key)) {
         if (!once_timed_raise_floor(eval, 0))
             return ERR_CORRUPT; /* Creates or updates the floor. */
         once_timed_evict(eval);
@@ -403,7 +522,7 @@ static enum err put_merged(struct eval *eval, struct slice key, const struct onc
     if (expiry_ms < item.expiry_ms) expiry_ms = item.expiry_ms;
     if (expiry_ms == item.expiry_ms && slice_equal(value, buf_slice(once->bytes))) return OK;
     if (!eval_reserved_room(eval, !item.exists, value.size))
-        return is_timed && once_timed_raise_floor(eval, highest) ? OK : ERR_TOO_BIG;
+        return is_timed(key) && once_timed_raise_floor(eval, highest) ? OK : ERR_TOO_BIG;
     eval_put(eval, key, value, expiry_ms, &item);
     return OK;
 }

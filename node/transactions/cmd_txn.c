@@ -421,20 +421,6 @@ static void run_exec(struct eval *eval)
     eval_job_buf_close(eval, unpacked.bytes);
 }
 
-static COLD void run_global(struct eval *eval)
-{
-    const struct eval_mark mark = eval_here(eval);
-    const uint64_t begin = eval->out->size;
-    run_exec(eval);
-    if (eval->shard->ownership == NULL || eval->write_set != NULL || ownership_keep(eval)) return;
-    eval_rollback(eval, &mark);
-    eval->out->size = begin;
-    eval->waits = false;
-    eval_error(eval,
-               "ERR a transaction with keys cannot change functions or flush scripts while shard 0 "
-               "has no slots: nothing was changed, send that command separately");
-}
-
 void cmd_exec_parts(struct eval *eval)
 {
     if (eval->count > 6 && cmd_parts_is_marker(eval->args[3], TXN_UPLOAD) &&
@@ -447,9 +433,11 @@ void cmd_exec_parts(struct eval *eval)
         !distributed_is_promoted(&eval->session->head)) {
         ownership_distribute(eval);
     } else if (!eval_job_resume(eval)) {
-        (eval->command->routing == ROUTING_GLOBAL && eval->shard->id == 0 ? run_global
-                                                                          : run_exec)(eval);
+        run_exec(eval);
     }
+    if (eval->command->routing == ROUTING_GLOBAL && eval->shard->id == 0 &&
+        eval->shard->ownership != NULL && eval->write_set == NULL)
+        ownership_keep(eval);
     if (eval->shard->jobs.uploads != NULL && eval->write_set == NULL && !eval->waits)
         uploads_drop(&eval->shard->jobs, eval->session->id);
 }

@@ -1,5 +1,6 @@
 #include "node/transactions/eval_job.h"
 
+#include "node/commands/index_flushes.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/engine/blocking.h"
@@ -126,7 +127,7 @@ static void run_unsliceable(struct eval *part)
         eval_script_change_in_job(part);
         return;
     }
-    if (job_is_distributed(job->job))
+    if (!head->is_oversized)
         task_fail(job, "ERR a transaction across shards cannot change functions or flush scripts: "
                        "nothing was changed, send that command separately");
     eval_errorf(
@@ -247,6 +248,14 @@ struct eval_job *eval_job_open(struct eval *job)
     return state;
 }
 
+/* Returns a bit for the name of each database that the job flushes. */
+static uint32_t flushed_databases(const struct eval *job, struct flushes_by_key flushes)
+{
+    if (job->command->plan == PLAN_FLUSH && job->out->data[0] != RESP_ERROR)
+        return job->command->databases == USES_ALL_DBS ? UINT32_MAX : 1u << job->selected;
+    return flushes.flushall != 0 ? UINT32_MAX : flushes.flushdb;
+}
+
 static void run_job(struct eval *job)
 {
     const enum command_kind kind = job->command->kind;
@@ -269,10 +278,15 @@ static void run_job(struct eval *job)
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
         job_pause(job->job, WAIT_ROLL_FORWARD);
     if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
+    const bool has_marked = index_flushes_note_job(job, flushed_databases(job, state->flushes));
     flushes_begin_grace(job, state->flushes);
     const uint32_t ordinal = job->shard->batches.open->effect_count;
     write_set_commit(&state->write_set);
     if (state->planner != NULL) planner_commit(state->planner);
+    if (has_marked && !job->wrote) { /* The database was empty. */
+        job->wrote = true;
+        job->batch = job->shard->batches.open->number;
+    }
     flushes_confirm_job(job, state->flushes, ordinal);
     buf_append(&outbox->bytes, state->messages.data, state->messages.size);
     eval_script_store_all(state);

@@ -106,6 +106,22 @@ class Shards(unittest.TestCase):
                     writer.call("SET", target, "changed")
                     receive_until(reader, later, target.encode(), INVALIDATE_ALL)
 
+    def test_a_transaction_that_changes_functions_is_tracked(self):
+        library = "#!lua name=reads\nredis.register_function('read', function(_, args) return redis.call('GET', args[1]) end)"
+        with ShardedCluster(3, 3, [0], **PATIENT) as cluster, cluster.nodes[0].client(90) as writer:
+            cluster.lead(*cluster.nodes)
+            for number, (node, tag, read) in enumerate(itertools.product(cluster.nodes[:2], "bc", (["GET"], ["FCALL", "read", 0]))):
+                key = f"{{{tag}}}key{number}"
+                writer.call("SET", key, "cached")
+                with self.subTest(node=node.name, key=key, read=read), node.client(30) as reader:
+                    exchange(reader, b"HELLO 3\r\nCLIENT TRACKING ON\r\nPING\r\n", b"+PONG\r\n")
+                    for command in ["MULTI"], ["GET", "a"], ["FUNCTION", "LOAD", "REPLACE", library], [*read, key], ["EXEC"]:
+                        reader.send(*command)
+                    earlier, _, later = receive_until(reader, b"", b"cached").partition(b"cached")
+                    self.assertIn(b"*3\r\n_\r\n$5\r\nreads\r\n", earlier)
+                    writer.call("SET", key, "changed")
+                    receive_until(reader, later, key.encode(), INVALIDATE_ALL)
+
 
 class BusyListener(unittest.TestCase):
     """The target of REDIRECT has a long reply of its own, and stops reading it."""

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""What scripts see of subscribers and of their node in each shard, changes of scripts and indexes, and the order of messages."""
+"""What scripts see of subscribers and of their node in each shard, changes of scripts and indexes, nested KV.ONCE, and the
+order of messages."""
 
 import hashlib
 import itertools
 import re
 import select
+import time
 import unittest
 
 import harness
@@ -14,10 +16,16 @@ from sharding import PATIENT, ShardedCluster
 
 PATIENCE = 90
 COUNT = 600
+LONG = 9000  # Commands that become a job before any key is looked at.
+LARGE = 33000  # Commands that do not fit in one request.
 KEYS = ("b", "c", "a")  # One in each third of the slots.
 CALL = "return redis.call(unpack(ARGV))"
 LONG_CALL = f"for i = 1, 300000 do end {CALL}"
 LIBRARY = "#!lua name=calls\nredis.register_function('call', function(_, args) return redis.call(unpack(args)) end)"
+
+
+def sha_of(text):
+    return hashlib.sha1(text.encode()).hexdigest().encode()
 
 
 class Case(unittest.TestCase):
@@ -169,7 +177,7 @@ class Changes(Case):
     def test_a_transaction_flushes_scripts_wherever_its_keys_are(self):
         client = self.connect(self.split().nodes[2])
         for key in KEYS:
-            old, new = client.call("SCRIPT", "LOAD", "return 1"), hashlib.sha1(b"return 2").hexdigest().encode()
+            old, new = client.call("SCRIPT", "LOAD", "return 1"), sha_of("return 2")
             replies = self.transaction(client, ("SET", key, 1), ("EVALSHA", old, 0), ("SCRIPT", "FLUSH"), ("EVALSHA", old, 0),
                                        ("SCRIPT", "LOAD", "return 2"), ("SCRIPT", "EXISTS", old, new))
             self.assertRegex(str(replies.pop(3)), "NOSCRIPT")
@@ -182,21 +190,116 @@ class Changes(Case):
         cluster = self.enterContext(ShardedCluster(1, 2, **PATIENT))
         client = self.connect(cluster.nodes[0])
         create = "FT.CREATE index SCHEMA tag TAG".split()
+        flushes = [[("FLUSHALL",)], [("FLUSHDB",)], [("MULTI",), ("FLUSHDB",), ("EXEC",)],
+                   [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("FLUSHDB",), ("EXEC",)],
+                   *([("EVAL", CALL, 1, key, flush)] for flush in ("FLUSHDB", "FLUSHALL") for key in "ab"),
+                   [("EVAL", LONG_CALL, 0, "FLUSHDB")]]
         for move in ("MOVE", 0, 1), ("SPLIT", 0):
             cluster.run(*move)
-            for flush in [("FLUSHALL",)], [("FLUSHDB",)], [("MULTI",), ("FLUSHDB",), ("EXEC",)]:
-                client.pipeline(flush)
-                client.call(*create)
+            for number, flush in enumerate(flushes):
+                if number % 2:
+                    client.call("MSET", "a", 1, "b", 2)
+                self.assertEqual(client.pipeline([*flush, create])[-1], "OK", (move, flush))
                 client.pipeline([("SELECT", 1), ("FLUSHDB",), ("SELECT", 0)])
+                client.call("WATCH", "a")
+                client.call("SET", "a", 1)
+                self.assertIsNone(self.transaction(client, ("FLUSHDB",)))
                 self.assertRaisesRegex(ReplyError, "already exists", client.call, *create)
+                client.call("DEL", "a")
 
-    def test_without_slots_in_shard_0_such_a_transaction_changes_nothing(self):
+        client.call("EVAL", CALL, 1, "a", "FLUSHDB")
+        cluster.run("MERGE", 0, 0)
+        cluster.nodes[0].kill()
+        cluster.nodes[0].start().wait_serving()
+        self.assertEqual(self.connect(cluster.nodes[0]).call(*create), "OK")
+
+    def test_the_order_of_a_flush_and_an_index_counts_within_a_pipeline(self):
+        client = self.connect(self.enterContext(Cluster(1)).leader())
+        create = "FT.CREATE index SCHEMA tag TAG".split()
+        for database in 0, 1:
+            client.call("SELECT", database)
+            replies = client.pipeline([create, ("FLUSHDB",), create, ("FLUSHDB",)])
+            self.assertEqual([*replies, client.call(*create)], ["OK"] * 5)
+            self.assertRaisesRegex(ReplyError, "already exists", client.call, *create)
+
+    def test_a_transaction_changes_functions_while_shard_0_has_no_slots(self):
         cluster = self.enterContext(ShardedCluster(1, 2, **PATIENT))
         for database in range(16):
             cluster.run("MOVE", database, 1)
         client = self.connect(cluster.nodes[0])
-        self.assertRegex(str(self.transaction(client, ("FUNCTION", "LOAD", LIBRARY), ("SET", "k", 1))), "nothing was changed")
-        self.assertEqual((client.call("FUNCTION", "LIST"), client.call("GET", "k")), ([], None))
+        replies = self.transaction(client, ("INCR", "k"), ("FUNCTION", "LOAD", LIBRARY), ("FCALL", "call", 0, "INCR", "k"))
+        self.assertEqual(replies, [1, b"calls", 2])
+        client.call("WATCH", "k")
+        self.assertEqual(self.transaction(client, ("SCRIPT", "FLUSH"), ("INCR", "k")), ["OK", 3])
+        cluster.nodes[0].kill()
+        cluster.nodes[0].start().wait_serving()
+        self.assertEqual(self.connect(cluster.nodes[0]).call("FCALL", "call", 1, "k", "GET", "k"), b"3")
+
+    def test_a_script_from_a_transaction_reaches_every_shard(self):
+        client = self.connect(self.split().nodes[2])
+        forms = [lambda key, text: self.transaction(client, ("SET", key, 1), ("SCRIPT", "LOAD", text)),
+                 lambda key, text: self.transaction(client, ("SET", key, 1), ("EVAL", text, 0)),
+                 lambda key, text: self.transaction(client, ("SET", key, 1), ("SCRIPT", "FLUSH"), ("EVAL", text, 0)),
+                 lambda key, text: self.transaction(client, *[("SET", key, 1)] * LONG, ("SCRIPT", "LOAD", text)),
+                 lambda key, text: self.transaction(client, *[("SET", key, 1)] * LARGE, ("SCRIPT", "LOAD", text)),
+                 lambda key, text: client.call("KV.ONCE", text, 1, "EVAL", text, 1, key),
+                 lambda key, text: client.call("KV.TXN", "THEN", 2, 3, "SET", key, 1, 3, "SCRIPT", "LOAD", text)]
+        for number, (form, key) in enumerate(itertools.product(forms, KEYS[:2])):
+            text = f"return {number}"
+            self.assertNotIsInstance(form(key, text), ReplyError)
+            self.assertEqual(client.pipeline([("EVALSHA", sha_of(text), 1, other) for other in KEYS]), [number] * 3)
+            self.assertEqual(client.call("SCRIPT", "EXISTS", sha_of(text)), [1])
+
+        # Only the commit loads it.
+        sha, load = sha_of("return -1"), ("SCRIPT", "LOAD", "return -1")
+        client.call("WATCH", KEYS[1])
+        client.call("SET", KEYS[1], "changed")
+        self.assertIsNone(self.transaction(client, load))
+        replies = self.transaction(client, ("DEL", KEYS[1]), ("SCRIPT", "EXISTS", sha), load, ("EVALSHA", sha, 1, KEYS[2]))
+        self.assertEqual(replies, [1, [0], sha, -1])
+
+    def test_a_large_transaction_that_changes_functions_fails_as_without_shards(self):
+        single, split = self.connect(self.enterContext(Cluster(1)).leader()), self.connect(self.split().nodes[1])
+        for change in ("FUNCTION", "LOAD", LIBRARY), ("SCRIPT", "FLUSH"):
+            wanted, *got = (str(self.transaction(client, ("SET", first, 1), change, *[("GET", "c")] * LARGE))
+                            for client, first in ((single, "b"), (split, "b"), (split, "c")))
+            self.assertRegex(wanted, "^TOOBIG")
+            self.assertEqual(got, [wanted] * 2)
+        self.assertEqual(split.pipeline([("EXISTS", *KEYS), ("FUNCTION", "LIST")]), [0, []])
+
+
+class NestedOnce(Case):
+    def exercise(self, client, anchor):
+        """Returns the replies to each command in a transaction, to its retries there and on its own, and the data."""
+        script = "return {redis.call('incr', KEYS[1]), redis.call('incr', KEYS[2]), false}"
+        commands = [("EVAL", script, 2, "c", "a"), ("EVAL", "return redis.call('incr', 'a')", 1, "c"), ("DEL", "c", "a"),
+                    ("COPY", "c", "{a}copy"), ("SORT", "{c}list", "STORE", "{a}sorted"), ("RENAME", "c", "a"), ("LPUSH", "c", 1),
+                    ("KV.TXN", "THEN", 2, 2, "INCR", "c", 2, "INCR", "a"), ("KV.TXN", "IF", 1, "EXISTS", "c", "THEN", 1, 2, "INCR", "a")]
+        replies = []
+        for number, command in enumerate(commands):
+            name, sequence = (f"timed:{anchor}{number}", time.time_ns() // 1000) if number % 2 else (f"{anchor}{number}", 1)
+            once = ("KV.ONCE", name, sequence)
+            client.pipeline([("FLUSHDB",), ("MSET", "a", 10, "c", 20), ("RPUSH", "{c}list", 2, 1)])
+            for nested in command, command, ("INCRBY", "c", 5):
+                replies.append(client.pipeline([("MULTI",), ("EXISTS", anchor), (*once, *nested), ("EXEC",)])[-1][1])
+                replies.append(client.pipeline([(*once, *command), ("MGET", "a", "c"), ("DBSIZE",)]))
+        stale = client.pipeline([("MULTI",), ("EXISTS", anchor), ("KV.ONCE", "timed:old", 1, "DEL", "c", "a"), ("EXEC",)])[-1]
+        self.assertRegex(str(stale[1]), "^STALE")
+        return list(map(repr, replies))
+
+    def test_it_answers_as_without_shards_whichever_shard_coordinates(self):
+        wanted = self.exercise(self.connect(self.enterContext(Cluster(1)).leader()), "b")
+        self.assertEqual(wanted[0], "[21, 11, None]")
+        cluster = self.split()
+        for node, anchor in zip(cluster.nodes, KEYS):
+            self.assertEqual(self.exercise(self.connect(node), anchor), wanted)
+
+    def test_a_reply_that_is_too_long_to_store_changes_nothing(self):
+        client = self.connect(self.split().nodes[0])
+        script = "redis.call('incr', KEYS[1]) return string.rep('x', 20000)"
+        reply = client.pipeline([("MULTI",), ("INCR", "b"), ("KV.ONCE", "id", 1, "EVAL", script, 1, "c"), ("EXEC",)])[-1]
+        self.assertRegex(str(reply), "^EXECABORT.*too long for KV.ONCE")
+        self.assertEqual(client.pipeline([("EXISTS", *KEYS), ("KV.ONCE", "id", 1, "INCR", "c")]), [0, 1])
 
 
 class Order(Case):

@@ -303,9 +303,24 @@ TEST(twopc_contention, once_inside_a_transaction_keeps_its_record_in_the_shard_o
     scenario_end(sim);
 }
 
-TEST(twopc_contention, once_across_shards_inside_a_transaction_gets_a_permanent_error)
+TEST(twopc_contention, once_across_shards_inside_a_transaction_is_not_repeated)
 {
     struct sim *sim = begin(56);
+    struct sim_session *client = scenario_connect(sim, 0);
+    EXPECT_TEXT(scenario_call(client, "SET p 1"), "+OK\r\n");
+    for (uint32_t attempt = 0; attempt < 2; attempt++) {
+        sim_session_send(client, "MULTI\r\nSET c 1\r\nKV.ONCE id 1 DEL p c\r\nEXEC");
+        for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');
+        EXPECT_TEXT(receive(client), "*2\r\n+OK\r\n:2\r\n");
+        EXPECT_TEXT(scenario_call(client, "KV.ONCE id 1 DEL p c"), ":2\r\n");
+    }
+    EXPECT_TEXT(scenario_call(client, "GET c"), "$1\r\n1\r\n");
+    scenario_end(sim);
+}
+
+TEST(twopc_contention, once_on_another_shard_inside_a_transaction_needs_a_finalized_upgrade)
+{
+    struct sim *sim = begin_cluster(56, true);
     struct sim_session *client = scenario_connect(sim, 0);
     sim_session_send(client, "MULTI\r\nSET c 1\r\nKV.ONCE id 1 DEL p c\r\nEXEC");
     for (uint32_t k = 0; k < 3; k++) EXPECT_EQ(receive(client)[0], '+');

@@ -269,20 +269,25 @@ TEST(mixed_exemption, only_a_scan_needs_the_current_topology)
     assert_false(is_error_excused(reload, "reload the topology"));
 }
 
-TEST(mixed_exemption, once_works_in_a_transaction_of_one_shard)
+TEST(mixed_exemption, once_in_a_transaction_may_fail_only_across_shards_of_an_upgraded_cluster)
 {
     reset();
+    sim.is_upgraded = true;
     struct mixed_op *op = add("kv.once client 1 incr k", KEY_A, SHARD_0);
     op->wrapper = MIXED_MULTI;
     assert_false(is_error_excused(op, "ERR KV.ONCE inside a transaction"));
 
     op->causes.shards |= SHARD_1;
     assert_true(is_error_excused(op, "ERR KV.ONCE inside a transaction"));
+
+    sim.is_upgraded = false;
+    assert_false(is_error_excused(op, "ERR KV.ONCE inside a transaction"));
 }
 
 TEST(mixed_exemption, the_empty_key_may_be_in_another_shard)
 {
     reset();
+    sim.is_upgraded = true;
     struct mixed_op *op = add("blpop $_ k 0", KEY_A, SHARD_0);
     const struct mixed_part *once = add("kv.once client 1 incr k", KEY_A, SHARD_0)->parts;
     const struct slice error = slice_text("ERR KV.ONCE inside a transaction");

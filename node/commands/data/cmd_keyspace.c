@@ -1,6 +1,7 @@
 /* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
  * in a script or beside a write (node/engine/keys_in_flight.h). */
 #include "node/commands/flushes.h"
+#include "node/commands/index_flushes.h"
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
 #include "node/engine/eval.h"
@@ -204,6 +205,7 @@ static void flush(struct eval *eval, uint32_t databases)
         eval->database = (uint8_t)__builtin_ctz(databases);
     if (!eval_flush(eval, databases)) return;
     flushes_note(eval, ordinal);
+    index_flushes_note(eval);
     eval_ok(eval);
 }
 

@@ -34,11 +34,15 @@ static inline bool cmd_search_has_query(uint8_t step)
            step == CMD_SEARCH_SELECT || step == CMD_SEARCH_FETCH;
 }
 
+struct command;
 struct eval;
 
 /* True if a selector that allows the command has @need (enum user_need) for all keys that the index with the stored
  * @definition can cover. Even its counters would otherwise reveal values. False after an error reply. */
 bool cmd_search_permits(struct eval *eval, struct slice definition, uint8_t need);
 void cmd_search_shard_delete(struct eval *eval);
+
+/* True for FT.CREATE, which needs the marks of all shards (node/commands/index_flushes.h). */
+bool cmd_search_creates(const struct command *command);
 
 #endif

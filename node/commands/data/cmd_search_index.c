@@ -3,6 +3,7 @@
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/commands/data/cmd_search.h"
+#include "node/commands/index_flushes.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
 #include "node/engine/shard.h"
@@ -83,45 +84,6 @@ bool cmd_search_permits(struct eval *eval, struct slice definition, uint8_t need
     return permits;
 }
 
-/* Shard 0 has the definitions, but may not see the flushes of their database. The router therefore has it store this
- * key, with a byte for the database, before each flush. The value is the u64 index of that log entry. */
-#define FLUSH_KEY RESERVED_PREFIX "index-flush:"
-
-static struct slice flush_key(char room[sizeof FLUSH_KEY], uint8_t database)
-{
-    memcpy(room, FLUSH_KEY, sizeof FLUSH_KEY);
-    room[sizeof FLUSH_KEY - 1] = (char)database;
-    return slice_of(room, sizeof FLUSH_KEY);
-}
-
-/* The argument is the bit mask of the databases, in decimal. */
-void cmd_ft_note_flush(struct eval *eval)
-{
-    char room[sizeof FLUSH_KEY];
-    uint8_t value[sizeof(uint64_t)];
-    uint64_t databases = 0;
-    if (!eval_uint(eval, 1, &databases)) return;
-    if (eval->shard->id != 0 || !cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE))
-        databases = 0;
-    put_u64(value, store_last_index(eval->shard->store) + 1);
-    for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
-        if ((databases >> database & 1) == 0) continue;
-        const struct slice key = flush_key(room, database);
-        const struct item item = eval_reserved_find(eval, key);
-        if (item.exists || eval_reserved_room(eval, true, sizeof value))
-            eval_put(eval, key, slice_of(value, sizeof value), 0, &item);
-    }
-    eval_ok(eval);
-}
-
-static bool was_flushed_after(struct eval *eval, uint64_t index)
-{
-    char room[sizeof FLUSH_KEY];
-    const struct slice noted = eval_reserved_find(eval, flush_key(room, eval->selected)).value;
-    return revision_index(store_flush_revision(eval->shard->store, eval->database)) > index ||
-           (noted.size == sizeof index && get_u64(noted.data) >= index);
-}
-
 /* In Redis, a flush drops the indexes, and test suites then create them again. Here it keeps them, so that undoing the
  * flush restores everything. Both work if such an index may be replaced. */
 static bool is_replaceable(struct eval *eval, struct item *item)
@@ -131,7 +93,7 @@ static bool is_replaceable(struct eval *eval, struct item *item)
     struct reader reader = reader_of(stored);
     (void)reader_u8(&reader);
     const uint64_t created_index = reader_u64(&reader);
-    if (!was_flushed_after(eval, created_index)) return eval_error(eval, "Index already exists");
+    if (!index_flushes_follow(eval, created_index)) return eval_error(eval, "Index already exists");
     return cmd_search_permits(eval, stored, USER_READ);
 }
 
@@ -204,7 +166,7 @@ void cmd_ft_create(struct eval *eval)
     enum schema_version version = SCHEMA_VERSION_1;
     if (!choose_version(eval, &arguments, &version)) return;
     /* An acknowledged flush across shards may not be applied here yet, and would seem to follow the index. */
-    if (!ownership_await_intents(eval, NULL)) return;
+    if (!ownership_await_intents(eval, NULL) || !index_flushes_settle(eval)) return;
 
     struct buf *definition = arena_buf(&arena);
     work_charge(&eval->shard->work, size / 64);
@@ -218,6 +180,11 @@ void cmd_ft_create(struct eval *eval)
                buf_slice(definition));
     }
     arena_close(&arena, &eval->shard->jobs.to_free);
+}
+
+bool cmd_search_creates(const struct command *command)
+{
+    return command->function == cmd_ft_create;
 }
 
 /* Appends the arguments from @first on to @definition. False after an error reply. */

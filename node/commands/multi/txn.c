@@ -15,7 +15,6 @@
 #include "node/engine/eval.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/shard.h"
-#include "node/pubsub/tracking/tracking.h"
 #include "node/replication/leader.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
@@ -252,10 +251,9 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;
-    if (traits_has(command, TRAIT_MANAGES_SCRIPTS))
-        txn->changes_scripts |= (subcommand_flags(command, args, count) &
-                                 (SUBCOMMAND_GLOBAL | SUBCOMMAND_LOADS_SCRIPT)) ==
-                                SUBCOMMAND_GLOBAL;
+    queued->changes_scripts = traits_has(command, TRAIT_MANAGES_SCRIPTS) &&
+                              (subcommand_flags(command, args, count) & SUBCOMMAND_GLOBAL) != 0;
+    txn->changes_scripts |= queued->changes_scripts;
     if (writes && !queued->is_local && command->kind != COMMAND_ORDINARY)
         txn->script_end = txn->count;
     txn->writes = txn->writes || writes;
@@ -499,6 +497,12 @@ static uint32_t pack(struct buf *body, uint32_t count)
     return 1 + pieces;
 }
 
+bool txn_may_be_global(struct core *core, const struct session *session)
+{
+    return !session->txn->is_large && core->sharding->map != NULL &&
+           session->kind == SESSION_CLIENT && cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE);
+}
+
 const char *txn_name(const struct txn *txn)
 {
     if (txn->is_global) return TXN_EXEC_GLOBAL;
@@ -537,10 +541,7 @@ void txn_request(struct core *core, struct session *session, struct buf *out)
     session->exec_database = session->database;
     session->database = database;
     if (heads + args > REQUEST_ARGS_MAX) args = pack(&body, args);
-    /* The session that executes a global change tracks no keys. */
-    txn->is_global = txn->changes_scripts && core->sharding->map != NULL &&
-                     session->kind == SESSION_CLIENT && tracking_of(session) == NULL &&
-                     cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE);
+    txn->is_global = txn->changes_scripts && txn_may_be_global(core, session);
     txn_put_head(txn, args, out);
     buf_append(out, body.data, body.size);
     if (messages.count > 0) {

@@ -40,8 +40,8 @@ struct shard;
 #define TXN_EXEC_READ "\r\nexec.r"  /* changes nothing */
 #define TXN_EXEC_WALK "\r\nexec.a"  /* changes nothing and looks at all keys */
 #define TXN_EXEC_WRITE "\r\nexec.w" /* may write */
-/* Changes functions or flushes scripts in a sharded cluster. Shard 0 executes it wherever its keys are, and the reply
- * waits until the other shards have the change (node/sharding/global/global.h). From WIRE_LEVEL_FINALIZE on. */
+/* Changes scripts or functions in a sharded cluster. Shard 0 executes it wherever its keys are, and the reply waits
+ * until the other shards have the change (node/sharding/global/global.h). From WIRE_LEVEL_FINALIZE on. */
 #define TXN_EXEC_GLOBAL "\r\nexec.g"
 /* The same for a batch of pipelined commands (node/sharding/router/router_batch.c). */
 #define TXN_BATCH_READ "\r\nbatch.r"

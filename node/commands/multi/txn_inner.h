@@ -20,8 +20,9 @@ struct txn_queued {
     uint64_t offset;
     uint64_t size;
     uint32_t arg_count;
-    bool is_local;      /* Answered by this node, at EXEC. */
-    bool is_diagnostic; /* Local, but after KV.ROUTE it reports on the pinned replica. */
+    bool is_local;        /* Answered by this node, at EXEC. */
+    bool is_diagnostic;   /* Local, but after KV.ROUTE it reports on the pinned replica. */
+    bool changes_scripts; /* Or functions. */
 };
 
 /* The pinned replica's replies to the diagnostics, which the router collects before EXEC (router_pin.h). */
@@ -58,7 +59,7 @@ struct txn {
     bool writes;
     bool walks;
     bool reads_applied;   /* One of its scans cannot see the transaction's own writes. */
-    bool changes_scripts; /* Or functions, other than by loading a script. */
+    bool changes_scripts; /* One of its commands does. */
     bool is_global;       /* It becomes a TXN_EXEC_GLOBAL. */
     bool is_large;        /* It does not fit in one request. */
     uint32_t count;
@@ -106,6 +107,8 @@ void txn_add_diagnostic_reply(struct core *core, struct txn *txn, struct slice r
 uint32_t txn_answer_here(struct core *core, struct session *session,
                          const struct txn_queued *queued, struct buf *out,
                          struct txn_messages *messages);
+/* True if the open transaction becomes a TXN_EXEC_GLOBAL when it changes scripts. */
+bool txn_may_be_global(struct core *core, const struct session *session);
 /* The name of the internal EXEC. */
 const char *txn_name(const struct txn *txn);
 /* Appends the internal EXEC up to its commands, which take @count arguments. */

@@ -450,15 +450,12 @@ void ownership_distribute(struct eval *eval)
     if (!refuse_partial(eval, eval->selected)) eval_defer(eval, WAIT_RUNNING);
 }
 
-bool ownership_keep(struct eval *eval)
+/* Shard 0 is never removed, so it can coordinate even without slots. */
+void ownership_keep(struct eval *eval)
 {
     struct head_slots *slots = &eval->session->head.slots;
-    if (slots->verdict != VERDICT_REDIRECT) return true;
-    slots->verdict = VERDICT_NONE;
-    (void)refuse_partial(eval, eval->selected); /* Always false. */
-    if (slots->verdict == VERDICT_DISTRIBUTED) return true;
-    slots->verdict = VERDICT_NONE;
-    return false;
+    CHECK(eval->shard->id == 0);
+    if (slots->verdict == VERDICT_REDIRECT) slots->verdict = VERDICT_DISTRIBUTED;
 }
 
 bool ownership_await_intents(struct eval *eval, const struct slice *range)

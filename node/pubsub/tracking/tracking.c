@@ -361,6 +361,13 @@ void tracking_read(struct core *core, struct tracker *tracker, uint32_t database
     if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(core->tracking, tracker);
 }
 
+void tracking_read_unknown(struct core *core, struct tracker *tracker)
+{
+    const uint64_t number = tracking_number(tracker->session);
+    defer_all(tracker, number, number);
+    mark_busy(core->tracking, tracker);
+}
+
 /* The key's owner applies the write, and invalidates the key, only after the coordinator has replied. */
 void tracking_write(struct core *core, struct tracker *tracker, uint32_t databases,
                     struct slice key)

@@ -140,6 +140,8 @@ void tracking_read(struct core *core, struct tracker *tracker, uint32_t database
                    struct slice key);
 void tracking_write(struct core *core, struct tracker *tracker, uint32_t databases,
                     struct slice key);
+/* The head command reads keys that nobody will report, so all are invalidated after its reply. */
+void tracking_read_unknown(struct core *core, struct tracker *tracker);
 /* The head command is a script that is forwarded. The leader reports what it reads besides its KEYS. */
 void tracking_forward_script(struct core *core, struct tracker *tracker);
 /* Leader only. Records that a command of @session has just added effects to the open batch: those after the first

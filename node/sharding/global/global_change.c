@@ -7,6 +7,7 @@
 #include "node/commands/subcommand.h"
 #include "node/commands/within.h"
 #include "node/engine/shard.h"
+#include "node/pubsub/tracking/tracking.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
@@ -27,6 +28,7 @@ struct change {
     struct buf reply; /* Empty until shard 0 has replied. */
     uint64_t round;   /* 0: not started. */
     uint64_t until_ms;
+    bool must_copy; /* It does more than load scripts. */
 };
 
 bool global_is_change(const struct command *command, const struct slice *args, uint32_t count)
@@ -71,6 +73,24 @@ void global_change_reap(struct core *core, bool is_all)
     }
 }
 
+static void examine(struct core *core, const struct session *session, struct change *change,
+                    const struct slice *args, uint32_t count)
+{
+    struct within within;
+    struct getkeys_part part;
+    struct tracker *tracker = tracking_of(session);
+    within_init(&within, command_find_trusted(args[0]), args, count);
+    for (const struct command *command; (command = within_next(&within, &part)) != NULL;) {
+        if (global_is_change(command, part.args, part.count))
+            change->must_copy |= (subcommand_flags(command, part.args, part.count) &
+                                  SUBCOMMAND_LOADS_SCRIPT) == 0;
+        /* The upstream session does not report the keys that a script reads. */
+        if (command->kind == COMMAND_SCRIPT && tracker != NULL)
+            tracking_read_unknown(core, tracker);
+    }
+    within_close(&within);
+}
+
 static struct change *find_or_start(struct core *core, struct session *session,
                                     const struct slice *args, uint32_t count)
 {
@@ -81,6 +101,7 @@ static struct change *find_or_start(struct core *core, struct session *session,
     struct change *change = mem_zero(sizeof *change);
     list_append(&global->changes, &change->all);
     change->session_id = session->id;
+    examine(core, session, change, args, count);
     change->rpc.to = bus_self(core);
     change->rpc.channel = channel_open(core, change->rpc.to, session);
     channel_forget_client(change->rpc.channel);
@@ -131,15 +152,12 @@ bool global_change_run(struct core *core, struct session *session, const struct 
                                            : copy_state(core, session, change);
     if (state == READINDEX_WAITS) return false;
     /* Applications load scripts at startup, also while a shard is down, and recover from NOSCRIPT. */
-    const struct command *command = command_find_trusted(args[0]);
-    const bool is_optional = (subcommand_flags(command, args, count) & SUBCOMMAND_LOADS_SCRIPT) !=
-                             0;
-    if (state == READINDEX_FAILED && !is_optional) {
+    if (state == READINDEX_FAILED && change->must_copy) {
         change->reply.size = 0;
         resp_put_error(&change->reply, NOT_COPIED_TEXT);
     }
     buf_append(&session->out, change->reply.data, change->reply.size);
-    if (command->kind == COMMAND_TRANSACTION)
+    if (command_find_trusted(args[0])->kind == COMMAND_TRANSACTION)
         session_note_exec(session, buf_slice(&change->reply), NULL);
     session_add_wait(session, (struct session_wait){0});
     session->login->has_global_change = false;

@@ -1,6 +1,7 @@
 /* router_dispatch.c - decides whether a command runs directly, is routed, or is redirected. */
 #include <stdio.h>
 
+#include "node/commands/data/cmd_search.h"
 #include "node/commands/multi/txn.h"
 #include "node/commands/ranges/query.h"
 #include "node/commands/subcommand.h"
@@ -172,6 +173,15 @@ static NOINLINE enum router_result to_share(struct router *router, struct sessio
     return router_scripts_send_keyless(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 
+/* False while the shards exchange what the command needs. */
+static bool is_prepared(struct router *router, struct session *session, const struct call *call)
+{
+    const struct command *command = call->command;
+    if (command->kind != COMMAND_ORDINARY) return router_scripts_share(router, session, call);
+    return command->routing != ROUTING_GLOBAL || !cmd_search_creates(command) ||
+           router_scripts_gather_flushes(router, session);
+}
+
 static NOINLINE enum router_result to_pin(struct router *router, struct session *session,
                                           const struct call *call)
 {
@@ -181,7 +191,7 @@ static NOINLINE enum router_result to_pin(struct router *router, struct session 
                                   .is_feed = command->routing == ROUTING_FEED};
     const char *refusal = router_pin_refusal(client, call);
     if (refusal != NULL) return reject(session, refusal);
-    if (command->kind == COMMAND_SCRIPT && !router_scripts_share(client, call)) return ROUTER_LATER;
+    if (!is_prepared(router, session, call)) return ROUTER_LATER;
     if (command->kind == COMMAND_TRANSACTION) /* As in router_dispatch(). */
         router_note_local(router->core, session, call, session_end(session));
     if (command->kind == COMMAND_EXEC && !router_pin_collect_diagnostics(client))
@@ -206,13 +216,7 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
     if (!head->is_wrong_shard && ((is_home && command->key_first != 0) || head->query != NULL ||
                                   (head->task.job != NULL && !router_search_is_running(session))))
         return direct(session);
-    if (command->kind == COMMAND_SCRIPT &&
-        !router_scripts_share(router_client_of(router, session), call))
-        return ROUTER_LATER;
-    if ((command->plan == PLAN_FLUSH ||
-         (command->kind == COMMAND_TRANSACTION && core->indexer != NULL)) &&
-        !txn_is_open(session) && !router_scripts_announce_flush(router, session, call))
-        return ROUTER_LATER;
+    if (!is_prepared(router, session, call)) return ROUTER_LATER;
     /* The local commands of the transaction have just been executed. */
     if (command->kind == COMMAND_TRANSACTION)
         router_note_local(core, session, call, session_end(session));

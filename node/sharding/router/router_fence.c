@@ -106,7 +106,9 @@ static uint64_t shards_of_part(const struct router *router, uint8_t database,
 static uint64_t shards_of_call(const struct router *router, const struct session *session,
                                const struct call *call)
 {
-    if (txn_large_is_running(session)) return router->shards;
+    if (txn_large_is_running(session) ||
+        (call->command->kind == COMMAND_TRANSACTION && call->command->routing == ROUTING_GLOBAL))
+        return router->shards;
     const struct shard_migration *migration = &router->core->sharding->map->migration;
     const struct target target = target_of(router, session, call);
     if (target.kind == TARGET_NODE) return 0;

@@ -125,7 +125,7 @@ struct router_client {
     uint64_t tracker_serial; /* 0: the client gets no invalidations. */
     /* CLIENT TRACKING waits for the shards, so no broadcast has been missed. */
     bool is_subscribing;
-    uint64_t script_ticket;       /* The distribution that the head command waits for; 0: none. */
+    struct router_scripts_wait scripts;
     struct router_reads *reads;   /* The attempt at the first requests of the queue, or NULL. */
     struct router_search *search; /* Of the head command, or NULL. */
     struct rpc cursor;            /* For the head command (router_cursor.h). */

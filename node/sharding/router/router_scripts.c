@@ -3,26 +3,30 @@
  * A shard that is down is skipped. It later replies NOSCRIPT, and the EVAL with which the client reacts stores the
  * text again.
  *
- * A flush is announced in the same way, so that FT.CREATE in shard 0 may replace the indexes of its database. */
+ * The marks that flushes leave for FT.CREATE travel on the same connections. */
+#include "node/commands/command.h"
+#include "node/commands/index_flushes.h"
+#include "node/commands/multi/txn_inner.h"
 #include "node/commands/script_cache/scripts.h"
+#include "node/commands/subcommand.h"
 #include "node/commands/within.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/replication/bus/rpc.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
-#include "node/search/schema.h"
+#include "node/runtime/reply_scan.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/scripting/cmd_script.h"
 #include "node/transactions/scripting/eval_script.h"
-#include "node/types/number.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/base/sha1.h"
 
 #define ADD_NAME "\r\nscript-add"
-#define FLUSH_NAME "\r\nft-flush"
+#define ONCE_COMMAND_AT 3u
 #define SET_COUNT 256u
 #define SET_SIZE 8u
 #define TIMEOUT_MS_MIN 1000u
@@ -41,6 +45,7 @@ struct router_scripts {
     uint64_t sent_ticket, done_ticket;
     uint64_t pending; /* Shards that owe a reply. */
     struct rpc rpcs[SHARDS_MAX];
+    uint64_t marks[SPACE_DATABASES]; /* The highest that a shard has reported. */
 };
 
 void router_scripts_add(struct eval *eval)
@@ -111,72 +116,148 @@ static void distribute(struct router *router, struct shared_script *script, stru
 
 static bool is_done(struct router_client *client)
 {
-    if (client->script_ticket > client->router->scripts->done_ticket) return false;
-    client->script_ticket = 0;
+    if (client->scripts.ticket > client->router->scripts->done_ticket) return false;
+    client->scripts.ticket = 0;
     return true;
 }
 
-NOINLINE bool router_scripts_share(struct router_client *client, const struct call *call)
+static void open_scripts(struct router *router)
+{
+    if (router->scripts == NULL) router->scripts = mem_zero(sizeof *router->scripts);
+}
+
+/* What a command has shared so far. The shards would evict more than one queue of their cache. */
+struct sharing {
+    uint64_t count, size;
+};
+
+static bool has_room(const struct sharing *sharing)
+{
+    return sharing->count < SCRIPTS_COUNT_MAX && sharing->size < SCRIPTS_SIZE_MAX;
+}
+
+/* Makes the client wait for the script that @call, which has no nested commands, would store. */
+static void share_text(struct router_client *client, const struct call *call,
+                       struct sharing *sharing)
 {
     struct router *router = client->router;
-    const struct slice text = call->args[1];
-    if (call->command->script != SCRIPT_BY_TEXT) return true;
-    if (text.size > SCRIPTS_TEXT_SIZE_MAX) return true;
-    if (router->scripts == NULL) router->scripts = mem_zero(sizeof *router->scripts);
-    if (client->script_ticket == 0) {
-        const uint64_t hash = hash64_seeded(text.data, text.size, router->shards) | 1;
-        struct shared_script *script = find(router->scripts, hash);
-        if (script->hash != hash || !is_stored(client, call, script)) {
-            *script = (struct shared_script){.hash = hash};
-            distribute(router, script, text);
-        }
-        client->script_ticket = script->ticket;
+    const bool is_eval = call->command->kind == COMMAND_SCRIPT &&
+                         call->command->script == SCRIPT_BY_TEXT;
+    if (!is_eval && (call->count != 3 || !call_has(call, SUBCOMMAND_LOADS_SCRIPT))) return;
+    const struct slice text = call->args[is_eval ? 1 : 2];
+    if (text.size > SCRIPTS_TEXT_SIZE_MAX) return;
+    open_scripts(router);
+    const uint64_t hash = hash64_seeded(text.data, text.size, router->shards) | 1;
+    struct shared_script *script = find(router->scripts, hash);
+    if (script->hash != hash || !is_stored(client, call, script)) {
+        *script = (struct shared_script){.hash = hash};
+        distribute(router, script, text);
+        sharing->count++;
+        sharing->size += text.size;
     }
-    return is_done(client);
+    if (script->ticket > client->scripts.ticket) client->scripts.ticket = script->ticket;
 }
 
-/* Returns the bit mask of the databases with search indexes that @call flushes. */
-static uint32_t flushed_indexes(const struct core *core, const struct session *session,
-                                const struct call *call)
+static void share_nested(struct router_client *client, const struct call *call)
 {
+    struct sharing sharing = {0};
     struct within within;
     struct getkeys_part part;
-    struct keydir_cursor cursor;
-    struct buf key = {0};
-    uint32_t databases = 0;
     within_init(&within, call->command, call->args, call->count);
-    for (const struct command *command; (command = within_next(&within, &part)) != NULL;) {
-        if (command->plan != PLAN_FLUSH) continue;
-        if (command->databases == USES_ALL_DBS) databases = UINT32_MAX;
-        if (!within.has_select) databases |= 1u << session->database;
-    }
+    for (const struct command *command;
+         has_room(&sharing) && (command = within_next(&within, &part)) != NULL;)
+        share_text(client,
+                   &(struct call){.command = command, .args = part.args, .count = part.count},
+                   &sharing);
     within_close(&within);
-
-    uint32_t indexed = 0;
-    for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
-        if ((databases >> database & 1) == 0 || router_is_home(core, database)) continue;
-        const struct slice prefix = schema_key(&key, database, slice_text(""));
-        const struct keydir_entry *entry = keydir_seek(store_keys(core->shard->store), prefix,
-                                                       &cursor);
-        if (entry != NULL && slice_has_prefix(keydir_entry_key(entry), prefix))
-            indexed |= 1u << database;
-    }
-    buf_close(&key);
-    return indexed;
 }
 
-NOINLINE bool router_scripts_announce_flush(struct router *router, struct session *session,
-                                            const struct call *call)
+/* Shard 0 does not execute these transactions, and so cannot copy their scripts after the commit. */
+static void share_queued(struct router_client *client)
 {
-    char text[NUMBER_INT_SIZE];
-    const uint32_t databases = flushed_indexes(router->core, session, call);
-    if (databases == 0 && session->route == NULL) return true;
+    struct sharing sharing = {0};
+    const struct session *session = client->session;
+    const struct txn *txn = session->txn;
+    if (!txn_is_open(session) || txn->is_broken || !txn->changes_scripts ||
+        (txn_may_be_global(client->router->core, session) && client->pin.node == 0))
+        return;
+    for (uint32_t i = 0; i < txn->count && has_room(&sharing); i++) {
+        struct resp_parser parser;
+        struct buf request = {0};
+        if (!txn->list[i].changes_scripts) continue;
+        txn_read_queued(txn, &txn->list[i], &request, &parser);
+        share_text(client,
+                   &(struct call){.command = command_find(parser.args[0]),
+                                  .args = parser.args,
+                                  .count = parser.arg_count},
+                   &sharing);
+        resp_parser_close(&parser);
+        buf_close(&request);
+    }
+}
+
+/* Spares most KV.ONCE commands and transactions a closer look. */
+static bool may_store_script(const struct session *session, const struct call *call)
+{
+    const struct command *command = call->command;
+    if (command->kind == COMMAND_EXEC) return txn_is_open(session) && session->txn->changes_scripts;
+    if (command->kind == COMMAND_KV_ONCE) command = command_find(call->args[ONCE_COMMAND_AT]);
+    if (command == NULL) return false;
+    if (command->kind == COMMAND_SCRIPT) return command->script == SCRIPT_BY_TEXT;
+    return command->kind == COMMAND_KV_TXN ||
+           (command != call->command && traits_has(command, TRAIT_MANAGES_SCRIPTS));
+}
+
+NOINLINE bool router_scripts_share(struct router *router, struct session *session,
+                                   const struct call *call)
+{
+    if (!may_store_script(session, call)) return true;
     struct router_client *client = router_client_of(router, session);
-    if (databases == 0 && client->script_ticket == 0) return true;
-    if (router->scripts == NULL) router->scripts = mem_zero(sizeof *router->scripts);
-    if (client->script_ticket == 0)
-        client->script_ticket = send_to_all(router, FLUSH_NAME, number_int_text(databases, text));
-    return is_done(client);
+    if (client->scripts.ticket != 0) return is_done(client);
+    if (call->command->kind == COMMAND_SCRIPT) {
+        share_text(client, call, &(struct sharing){0});
+    } else if (call->command->kind == COMMAND_EXEC) {
+        share_queued(client);
+    } else {
+        share_nested(client, call);
+    }
+    return client->scripts.ticket == 0 || is_done(client);
+}
+
+/* The first round asks all shards for their marks. The second one gives the highest to shard 0. */
+NOINLINE bool router_scripts_gather_flushes(struct router *router, struct session *session)
+{
+    uint8_t mark[INDEX_FLUSHES_SIZE] = {session->database};
+    if (txn_is_open(session) || !cluster_version_has(router->core->shard, WIRE_LEVEL_FINALIZE))
+        return true;
+    struct router_client *client = router_client_of(router, session);
+    if (client->scripts.gathering_number != session->command_count + 1) {
+        if (session_awaits_replies(session)) return false; /* One of them may flush. */
+        client->scripts.gathering_number = session->command_count + 1;
+        client->scripts.gathering_rounds = 0;
+        open_scripts(router);
+    }
+    while (is_done(client)) {
+        const uint64_t highest = router->scripts->marks[session->database];
+        if (client->scripts.gathering_rounds >= (highest == 0 ? 1 : 2)) return true;
+        client->scripts.gathering_rounds++;
+        put_u64(mark + 1, highest);
+        client->scripts.ticket = send_to_all(router, INDEX_FLUSHES_COMMAND,
+                                             slice_of(mark, sizeof mark));
+    }
+    return false;
+}
+
+/* Other replies mean nothing: the EVAL itself reports a script that does not compile. */
+static void note_mark(struct router_scripts *scripts, struct slice reply)
+{
+    struct reader reader = reader_of(reply);
+    if (reply.data[0] != RESP_BULK) return;
+    reader = reader_of(reply_read_string(&reader, RESP_BULK));
+    const uint8_t database = reader_u8(&reader);
+    const uint64_t index = reader_u64(&reader);
+    if (!reader.bad && database < SPACE_DATABASES && index > scripts->marks[database])
+        scripts->marks[database] = index;
 }
 
 NOINLINE void router_scripts_forget(struct router *router)
@@ -193,8 +274,8 @@ void router_scripts_turn(struct router *router)
     const uint64_t timeout_ms = park_ms > TIMEOUT_MS_MIN ? park_ms : TIMEOUT_MS_MIN;
     ROUTER_EACH(shard, scripts->pending) {
         struct rpc *rpc = &scripts->rpcs[shard];
-        /* The EVAL itself reports a script that does not compile. */
-        while (rpc_poll(router->core, rpc, timeout_ms, &reply) == RPC_REPLY) continue;
+        while (rpc_poll(router->core, rpc, timeout_ms, &reply) == RPC_REPLY)
+            note_mark(scripts, reply);
         if (rpc->pending_count > pending_max) pending_max = rpc->pending_count;
         if (rpc->pending_count > 0) continue;
         rpc_close(rpc);
@@ -220,7 +301,7 @@ void router_scripts_check(const struct router *router)
     if (scripts->pending == 0) CHECK(scripts->done_ticket == scripts->sent_ticket);
     ROUTER_EACH(shard, scripts->pending) CHECK(scripts->rpcs[shard].pending_count > 0);
     LIST_EACH(const struct router_client, client, &router->clients, all)
-        CHECK(client->script_ticket <= scripts->sent_ticket);
+        CHECK(client->scripts.ticket <= scripts->sent_ticket);
 }
 
 /* Most scripts without keys use no command on all keys, so only those that do are rejected, by their shard. */

@@ -7,11 +7,18 @@
 struct router;
 struct router_client;
 
-/* Returns false while the text of an EVAL is being stored in the shards. */
-bool router_scripts_share(struct router_client *client, const struct call *call);
-/* Returns false while shard 0 is being told that @call flushes a database with search indexes. */
-bool router_scripts_announce_flush(struct router *router, struct session *session,
-                                   const struct call *call);
+/* A client's head command. */
+struct router_scripts_wait {
+    uint64_t ticket;           /* The distribution that it waits for; 0: none. */
+    uint64_t gathering_number; /* Of the last command that gathered flushes, counted from 1. */
+    uint32_t gathering_rounds; /* Those that this command has begun. */
+};
+
+/* Returns false while the scripts of @call are being stored in the shards: that of an EVAL, those within KV.ONCE or
+ * KV.TXN, or those that an EXEC loads unless it becomes a TXN_EXEC_GLOBAL. */
+bool router_scripts_share(struct router *router, struct session *session, const struct call *call);
+/* Returns false while shard 0 is told of the flushes that precede an FT.CREATE (node/commands/index_flushes.h). */
+bool router_scripts_gather_flushes(struct router *router, struct session *session);
 void router_scripts_forget(struct router *router);
 /* Like router_queue_add(), for a script without keys on the Cluster port while the database is split. Its commands on
  * all keys cover this node's share (node/replication/discovery/slot_share.h). */

@@ -3,15 +3,12 @@
 #include <stdio.h>
 
 #include "node/commands/getkeys.h"
-#include "node/engine/cluster_version.h"
 #include "node/engine/slots/ownership.h"
-#include "node/transactions/cmd_once.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "storage/base/check.h"
 
 #define COPY_SIZE_MAX (1024u * MIB)
 #define DECLARED_SIZE_MAX (128u * KIB)
-#define ONCE_COMMAND_AT 3u
 
 /* When a command needs its plan. Otherwise it runs on the one owner of its keys. */
 enum need {
@@ -388,39 +385,8 @@ static void charge_job_credit(struct planner *planner)
     planner->coordinator.removes |= growth_uses_job_credit(part, (int64_t)size);
 }
 
-/* A KV.ONCE in a transaction runs in the shard of its keys, where a retry looks for its record. Returns false if
- * that is this shard, or if its command needs a plan or is a script. */
-static COLD bool forward_once(struct eval *part)
-{
-    struct slice reply;
-    struct eval inner = *part;
-    if (part->whole->command->kind != COMMAND_TRANSACTION ||
-        !cluster_version_has(part->shard, WIRE_LEVEL_FINALIZE))
-        return false;
-    inner.command = cmd_once_recorded_command(part);
-    inner.args += ONCE_COMMAND_AT;
-    inner.count -= ONCE_COMMAND_AT;
-    if (inner.command == NULL || inner.command->kind != COMMAND_ORDINARY) return false;
-    struct planner *planner = planner_begin(&inner);
-    const bool is_planned = needs_plan(planner, rule_of(inner.command).need);
-    planner->part = part;
-    if (is_planned || (planner->shards & ~TWOPC_BIT(part->shard->id)) == 0) return false;
-
-    cmd_once_put_id(part->session, part->args[1], &planner->data);
-    const struct slice head[] = {part->args[0], buf_slice(&planner->data)};
-    planner_add_args(planner, head, 2);
-    planner_add_args(planner, part->args + 2, part->count - 2);
-    planner_call(planner, planner->keys[0].shard);
-    if (planner_take(planner, planner->keys[0].shard, &reply)) planner_reply(planner, reply);
-    /* planner_end() would abort, but here an error with a write is a stored reply. */
-    coordinator_release(&planner->coordinator);
-    charge_job_credit(planner);
-    return true;
-}
-
 bool planner_run_part(struct eval *part)
 {
-    if (part->command->kind == COMMAND_KV_ONCE) return forward_once(part);
     if (part->command->kind != COMMAND_ORDINARY && part->command->kind != COMMAND_WATCH)
         return false;
     struct planner *planner = planner_begin(part);

@@ -30,6 +30,10 @@ bool planner_is_active(const struct eval *eval);
 bool planner_check_watches(struct eval *exec, const struct slice *watched, uint32_t count);
 /* EXEC does not wait for each part. This inserts the replies that are missing from its output. */
 void planner_complete_exec(struct eval *exec);
+/* KV.ONCE: executes @args in the shard of @key. Returns true if that replies with the boolean true. Any other reply is
+ * left in the output of @eval. */
+bool planner_call_owner(struct eval *eval, struct slice key, const struct slice *args,
+                        uint32_t count);
 /* KV.TXN: evaluates the condition @args. False after an error reply. */
 bool planner_check_condition(struct eval *eval, const struct slice *args, uint32_t count,
                              bool *holds);

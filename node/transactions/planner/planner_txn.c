@@ -1,4 +1,4 @@
-/* planner_txn.c - WATCH, EXEC and KV.TXN across shards. See planner.h. */
+/* planner_txn.c - WATCH, EXEC, KV.ONCE and KV.TXN across shards. See planner.h. */
 #include "node/commands/multi/txn.h"
 #include "node/transactions/cmd_watch.h"
 #include "node/transactions/planner/planner_inner.h"
@@ -144,6 +144,25 @@ void planner_complete_exec(struct eval *exec)
     insert_replies(planner, exec->out);
     if (planner->replies.capacity >= MIB) jobs_discard_buf(&exec->shard->jobs, &planner->replies);
     write_set_enter(exec->write_set);
+}
+
+/* ---- KV.ONCE --------------------------------------------------------------------------------- */
+
+bool planner_call_owner(struct eval *eval, struct slice key, const struct slice *args,
+                        uint32_t count)
+{
+    struct slice reply;
+    write_set_leave(eval->write_set);
+    struct planner *planner = planner_begin(eval);
+    const uint64_t shard = coordinator_owner(&planner->coordinator, eval->selected, key);
+    planner_add_args(planner, args, count);
+    planner_call(planner, shard);
+    const bool ok = planner_take(planner, shard, &reply);
+    const bool is_true = slice_equal(reply, slice_text("#t\r\n"));
+    if (ok && !is_true) planner_reply(planner, reply);
+    coordinator_release(&planner->coordinator);
+    write_set_enter(eval->write_set);
+    return is_true;
 }
 
 /* ---- KV.TXN ---------------------------------------------------------------------------------- */

@@ -120,6 +120,15 @@ static void reply_aborted(struct eval *eval, const struct eval_script_run *run, 
     }
 }
 
+/* Only shard 0 decides which scripts are loaded, and copies those (node/sharding/global/global.h). A global change
+ * lacks the script of an EVAL only if it has flushed it, and that flush is about to reach the other shards. */
+static enum scripts_queue queue_of(const struct eval *eval, enum scripts_queue wanted)
+{
+    while (eval->whole != NULL) eval = eval->whole;
+    if (eval->shard->id != 0) return SCRIPTS_SEEN;
+    return eval->command->routing == ROUTING_GLOBAL ? SCRIPTS_LOADED : wanted;
+}
+
 /* Stores the script for EVALSHA. For a read-only command, this does not count as a write. */
 static void store_script(struct eval *eval, enum scripts_queue which,
                          const struct eval_script *script)
@@ -133,7 +142,7 @@ static void store_script(struct eval *eval, enum scripts_queue which,
     struct eval writer = *eval;
     writer.command = command_find(slice_text("eval"));
     /* On failure, EVALSHA returns NOSCRIPT. */
-    (void)scripts_add(&writer, which, script->call.sha, script->text);
+    (void)scripts_add(&writer, queue_of(eval, which), script->call.sha, script->text);
     eval->batch = writer.batch;
     eval->overflows = writer.overflows;
     if (writes) eval->wrote = writer.wrote;

@@ -211,9 +211,7 @@ static bool is_callable(const struct eval *part)
     const struct command *command = part->command;
     if (command->kind == COMMAND_KV_TXN)
         return part->count <= CONDITION_ARGS_MAX && slice_equal_fold(part->args[1], "if");
-    if (command->kind == COMMAND_KV_ONCE) command = command_find(part->args[3]);
-    if (command == NULL) return false;
-    if (command->kind != COMMAND_ORDINARY) return command == part->command && is_lock_script(part);
+    if (command->kind != COMMAND_ORDINARY) return is_lock_script(part);
     if (traits_has(command, TRAIT_SHARD_PART)) return true;
     return command->key_first != 0 || getkeys_moves(command) ||
            ((command->flags & (CMD_SCANS | CMD_FREES)) != 0 &&

@@ -138,7 +138,7 @@ static const struct {
     {"rw", "copy georadius georadiusbymember sort"},
     {"bw", "blmove brpoplpush lmove rename renamenx rpoplpush smove"},
     {"br", "pfmerge"},
-    /* These two depend on their forms: INCR; and a condition, SET and GET. */
+    /* These two depend on their forms: INCR or LMPOP; and a condition, SET and GET. */
     {"b", "kv.once"},
     {"rwr", "kv.txn"},
 };

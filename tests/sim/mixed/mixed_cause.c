@@ -424,7 +424,7 @@ static uint32_t shards_of(const struct mixed *mixed, const struct mixed_op *op, 
     if (op->wrapper == MIXED_SCRIPT && op->first_key == 0) return ALL_SHARDS;
     for (const struct mixed_part *part = op->parts; part < op->parts + op->part_count; part++) {
         if ((part->command->flags & CMD_SCANS) != 0 || part->check == CHECK_FLUSH ||
-            mixed_form_is(part, "eval sort"))
+            mixed_form_is(part, "eval script sort"))
             return ALL_SHARDS;
         shards |= owners_of_empty_key(mixed, part, since_ms);
         /* A shard of the connection's database coordinates (docs/using/transactions.md). */

@@ -457,8 +457,9 @@ static bool is_blocking_once(const struct mixed_anomaly *anomaly)
 
 static bool is_once_among_shards(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->op->wrapper > MIXED_ONCE && may_span_shards(anomaly->mixed, anomaly->op) &&
-           anomaly->part != NULL && mixed_form_is(anomaly->part, "kv.once");
+    return began_at_0_5(anomaly) && anomaly->op->wrapper > MIXED_ONCE &&
+           may_span_shards(anomaly->mixed, anomaly->op) && anomaly->part != NULL &&
+           mixed_form_is(anomaly->part, "kv.once");
 }
 
 /* ---- WATCH ----------------------------------------------------------------------------------- */

@@ -148,7 +148,9 @@ static const char *judge_refusal(const struct oracle *oracle, const struct mixed
     const enum mixed_refusal refusal = mixed_client_refusal(reply);
     const uint32_t expected = part != NULL ? 1u << part->rejection : op->rejections;
     counts->mixed_ooms += refusal == MIXED_OOM;
-    counts->mixed_foreign_onces += refusal == MIXED_FOREIGN_ONCE;
+    counts->mixed_foreign_onces += refusal == MIXED_EXECUTED && part != NULL &&
+                                   mixed_form_is(part, "kv.once") &&
+                                   __builtin_popcountll(op->causes.shards) > 1;
 
     if ((expected >> refusal & 1) != 0) {
         counts->mixed_forbidden += refusal == MIXED_DENIED;

@@ -135,8 +135,12 @@ static void add_special(const struct request *request, uint32_t database)
         add_fixed(mixed, op, database, CHECK_SUCCEEDS, text);
     } else if (roll >= 60 && op->wrapper == MIXED_SCRIPT) {
         add_fixed(mixed, op, database, CHECK_TIME, "TIME");
+    } else if (roll >= 96 && roll < 98 && op->wrapper == MIXED_MULTI) {
+        add_fixed(mixed, op, database, CHECK_SUCCEEDS,
+                  "SCRIPT LOAD --$n"); /* Shard 0 coordinates. */
     } else if (roll >= 98) {
-        (void)snprintf(text, sizeof text, "KV.ONCE part%u.%u 1 INCR $N", op->id, op->part_count);
+        (void)snprintf(text, sizeof text, "KV.ONCE part%u.%u 1 %s", op->id, op->part_count,
+                       roll == 98 ? "INCR $N" : "LMPOP 2 $L $L LEFT");
         add_fixed(mixed, op, database, CHECK_EXACT, text);
     }
 }
