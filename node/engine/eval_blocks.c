@@ -61,7 +61,8 @@ void eval_blocks_prefetch(struct eval *eval, uint16_t space, const struct order_
         entry = view_entry(shard, space, keydir_entry_key(entry));
         if (entry == NULL || block_cache_find(&shard->block_cache, entry->revision) != NULL)
             continue;
-        size += eval_entry_try(eval, entry, &value) == OK ? value.size : entry->value_size;
+        size += eval_entry_try(eval, entry, &value) == OK ? value.size
+                                                          : keydir_entry_value_size(entry);
     }
     shard->work.value_left = value_left;
 }

@@ -20,7 +20,7 @@
 static inline bool eval_cache_decodes(const struct keydir_entry *entry)
 {
     return entry->is_packed ||
-           EFFECT_HEADER_SIZE + keydir_entry_key(entry).size + entry->value_size >
+           EFFECT_HEADER_SIZE + keydir_entry_key(entry).size + keydir_entry_value_size(entry) >
                STORE_READ_NOW_MAX;
 }
 bool eval_cache_find_value(const struct eval *eval, const struct keydir_entry *entry,

@@ -136,7 +136,7 @@ static void prefetch(const struct blocks_cursor *cursor)
          at += 2u + get_u16(cursor->names + at)) {
         struct item item = find_loose(cursor->collection, name_at(cursor, at));
         if (!item.exists || item.has_value || item.batch != 0) continue;
-        if (item.entry->value_size > BLOCK_VALUE_SIZE_MAX) break;
+        if (keydir_entry_value_size(item.entry) > BLOCK_VALUE_SIZE_MAX) break;
         may_continue = eval_any_value(eval, &item, &value) || collection_walk_may_prefetch(eval);
     }
     eval_defer(eval, WAIT_DISK_READ);

@@ -8,7 +8,8 @@ uint64_t collection_field_size(struct collection *hash, struct slice name)
         (void)collection_name_key(hash, name);
         const struct item item = collection_subkeys_find(hash, &has_kind);
         if (item.exists && !item.is_packed && (item.has_value || item.entry != NULL))
-            return (item.has_value ? item.value.size : item.entry->value_size) - has_kind;
+            return (item.has_value ? item.value.size : keydir_entry_value_size(item.entry)) -
+                   has_kind;
     }
     struct element field;
     return collection_get(hash, name, &field) ? field.value.size : 0;

@@ -41,7 +41,8 @@ static inline void compare(struct scan *scan, struct slice value)
 static bool may_have_size(const struct item *item, uint64_t size)
 {
     if (!item->has_value && item->entry == NULL) return true; /* A large value in flight. */
-    const uint64_t stored_size = item->has_value ? item->value.size : item->entry->value_size;
+    const uint64_t stored_size = item->has_value ? item->value.size
+                                                 : keydir_entry_value_size(item->entry);
     return item->is_packed ? size >= stored_size : size == stored_size;
 }
 

@@ -11,7 +11,7 @@
 static inline void entry_prefetch(const struct btree *tree, uint32_t ref, uint32_t skip)
 {
     const struct keydir_entry *entry = slab_at(tree->slab, ref);
-    __builtin_prefetch(&entry->key_last);
+    __builtin_prefetch(&entry->access);
     __builtin_prefetch(entry->bytes + skip + 4);
 }
 

@@ -202,9 +202,8 @@ uint64_t keydir_cost(const struct keydir *keydir, uint64_t key_size, uint64_t va
     const uint64_t count = keydir_count(keydir);
     const uint64_t tables = keydir->dir.memory + keydir->by_key.memory;
     const uint64_t expiring = keydir->by_expiry.count;
-    const uint64_t inline_size = value_size <= VALUE_INLINE_MAX ? value_size : 0;
-    uint64_t cost = align_up(keydir_entry_size(key_size, inline_size, has_expiry),
-                             KEYDIR_ENTRY_UNIT);
+    const uint64_t tail_size = keydir_entry_tail_size(value_size, false);
+    uint64_t cost = align_up(keydir_entry_size(key_size, tail_size, has_expiry), KEYDIR_ENTRY_UNIT);
     if (count > 0) cost += tables / count;
     if (has_expiry && expiring > 0) cost += keydir->by_expiry.memory / expiring;
     return cost;
@@ -271,10 +270,10 @@ static uint64_t digest(const struct keydir_entry *entry, uint64_t key_hash)
     const uint64_t flags = keydir_flags(entry->type, entry->is_packed);
     uint64_t sum = mix(key_hash ^ entry->revision);
     sum = mix(sum ^ keydir_entry_expiry(entry));
-    sum = mix(sum ^ (flags << 32 | entry->value_size));
+    sum = mix(sum ^ (flags << 32 | keydir_entry_value_size(entry)));
     if (!keydir_entry_inline(entry)) return sum;
     const struct slice key = keydir_entry_key(entry);
-    return mix(sum ^ hash64(key.data + key.size, entry->value_size));
+    return mix(sum ^ hash64(key.data + key.size, keydir_entry_value_size(entry)));
 }
 
 static uint64_t digest_key(struct slice key)
@@ -333,15 +332,14 @@ struct content {
     struct place place;
 };
 
-static uint64_t content_inline_size(const struct content *content)
+static uint64_t content_tail_size(const struct content *content)
 {
-    const bool is_inline = content->value.size <= VALUE_INLINE_MAX && !content->is_packed;
-    return is_inline ? content->value.size : 0;
+    return keydir_entry_tail_size(content->value.size, content->is_packed);
 }
 
 static uint64_t content_units(const struct content *content)
 {
-    const uint64_t size = keydir_entry_size(content->key.size, content_inline_size(content),
+    const uint64_t size = keydir_entry_size(content->key.size, content_tail_size(content),
                                             content->expiry_ms > 0);
     return align_up(size, KEYDIR_ENTRY_UNIT) / KEYDIR_ENTRY_UNIT;
 }
@@ -353,25 +351,29 @@ static void entry_fix(struct keydir_entry *entry, const struct content *content)
     entry->file = content->place.file;
     entry->offset = (content->place.offset / PLACE_UNIT) & 0x1FFFFFFFu;
     entry->is_packed = content->is_packed;
-    entry->value_size = content->value.size & 0x7FFFFFFu;
+    entry->short_size = (content->value.size < KEYDIR_LARGE_VALUE ? content->value.size
+                                                                  : KEYDIR_LARGE_VALUE) &
+                        KEYDIR_LARGE_VALUE;
     entry->type = KEY_TYPE_STORED(content->type) & 7u;
 }
 
 static void entry_fill(struct keydir_entry *entry, uint64_t units, const struct content *content)
 {
-    uint8_t value[VALUE_INLINE_MAX];
-    const uint64_t inline_size = content_inline_size(content);
-    if (inline_size > 0) memcpy(value, content->value.data, inline_size);
+    uint8_t tail[VALUE_INLINE_MAX];
+    const uint64_t tail_size = content_tail_size(content);
+    if (content->value.size >= KEYDIR_LARGE_VALUE) {
+        put_u32(tail, (uint32_t)content->value.size);
+    } else if (tail_size > 0) {
+        memcpy(tail, content->value.data, tail_size);
+    }
     entry_fix(entry, content);
     entry->has_expiry = content->expiry_ms > 0;
     entry->slack = (units - content_units(content)) & 7u;
-    entry->key_last = (uint16_t)(content->key.size - 1);
     entry->access = 0;
-    uint8_t *at = entry->bytes + 8u * entry->has_expiry;
     /* The key first: the expiry may take the place where it stood so far. */
-    if (at != content->key.data) memmove(at, content->key.data, content->key.size);
+    uint8_t *at = keydir_entry_set_key(entry, content->key);
     if (entry->has_expiry) put_u64(entry->bytes, content->expiry_ms);
-    if (inline_size > 0) memcpy(at + content->key.size, value, inline_size);
+    if (tail_size > 0) memcpy(at, tail, tail_size);
 }
 
 static uint32_t entry_create(struct keydir *keydir, const struct content *content)
@@ -390,8 +392,8 @@ static void entry_free(struct keydir *keydir, uint32_t ref)
 /* The most frequent change: a longer value takes the place of another one. True: done, nothing had to move. */
 static bool update_fixed(struct keydir_entry *entry, const struct content *content)
 {
-    if (content_inline_size(content) > 0) return false;
-    if (keydir_entry_inline(entry) && entry->value_size > 0) return false;
+    if (content_tail_size(content) > 0) return false;
+    if (keydir_entry_tail_size(entry->short_size, entry->is_packed) > 0) return false;
     if (keydir_entry_expiry(entry) != content->expiry_ms) return false;
     entry_fix(entry, content);
     return true;
@@ -450,7 +452,7 @@ static void tell_dead(struct keydir_dead *dead, const struct keydir_entry *entry
     *dead = (struct keydir_dead){
         .file = entry->file,
         .offset = entry->offset * PLACE_UNIT,
-        .size = (uint32_t)put_size(keydir_entry_key(entry).size, entry->value_size),
+        .size = (uint32_t)put_size(keydir_entry_key(entry).size, keydir_entry_value_size(entry)),
         .revision = entry->revision,
     };
 }
@@ -462,7 +464,8 @@ static void count_reserved(struct keydir *keydir, const struct keydir_entry *ent
     keydir->reserved.count += is_new ? 1 : UINT64_MAX;
     if (reserved_is_pin(keydir_entry_key(entry)))
         keydir->reserved.pin_count += is_new ? 1 : UINT64_MAX;
-    keydir->reserved.size += is_new ? entry->value_size : 0 - (uint64_t)entry->value_size;
+    keydir->reserved.size += is_new ? keydir_entry_value_size(entry)
+                                    : 0 - (uint64_t)keydir_entry_value_size(entry);
 }
 
 /* Call with a @sign of -1 before @entry is changed or removed, and with 1 after it is changed or added. */
@@ -522,7 +525,7 @@ void keydir_put_hashed(struct keydir *keydir, uint64_t hash, struct slice key, s
     tell_dead(dead, entry);
     const bool is_reserved = reserved_key(key); /* It may borrow from the entry. */
     if (is_reserved) count_reserved(keydir, entry, -1);
-    if (!is_reserved) keydir->data_size += value.size - entry->value_size;
+    if (!is_reserved) keydir->data_size += value.size - keydir_entry_value_size(entry);
     const bool may_pair = keydir_blocks_may_pair(key);
     if (may_pair) count_removed(keydir, entry, -1);
     entry = update(keydir, hash, slot, entry, &content);
@@ -574,7 +577,7 @@ FLATTEN NOINLINE bool keydir_remove_hashed(struct keydir *keydir, uint64_t hash,
     if (reserved_key(key)) {
         count_reserved(keydir, entry, -1);
     } else {
-        keydir->data_size -= key.size + entry->value_size;
+        keydir->data_size -= key.size + keydir_entry_value_size(entry);
     }
     if (keydir_blocks_may_pair(key)) count_removed(keydir, entry, -1);
     due_changed(&keydir->due, key, keydir_entry_expiry(entry), -1);
@@ -733,11 +736,11 @@ void keydir_check(const struct keydir *keydir)
         size += keydir_entry_capacity(entry);
         hash += digest(entry, digest_key(keydir_entry_key(entry)));
         if (!reserved_key(keydir_entry_key(entry)))
-            data_size += keydir_entry_key(entry).size + entry->value_size;
+            data_size += keydir_entry_key(entry).size + keydir_entry_value_size(entry);
         removed_size += keydir_blocks_removed_size(keydir, keydir_entry_key(entry));
         reserved.count += reserved_key(keydir_entry_key(entry));
         reserved.pin_count += reserved_is_pin(keydir_entry_key(entry));
-        reserved.size += reserved_key(keydir_entry_key(entry)) ? entry->value_size : 0;
+        reserved.size += reserved_key(keydir_entry_key(entry)) ? keydir_entry_value_size(entry) : 0;
     }
     CHECK(reserved.count == keydir->reserved.count);
     CHECK(reserved.pin_count == keydir->reserved.pin_count);

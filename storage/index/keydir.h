@@ -99,12 +99,12 @@ static inline struct keydir_info keydir_info(const struct keydir_entry *entry)
         .key = key,
         .revision = entry->revision,
         .expiry_ms = keydir_entry_expiry(entry),
-        .value_size = entry->value_size,
+        .value_size = keydir_entry_value_size(entry),
         .place = {.file = entry->file, .offset = entry->offset * PLACE_UNIT},
         .is_packed = entry->is_packed,
         .is_inline = is_inline,
-        .type = (uint8_t)key_type_of(entry->type, entry->value_size),
-        .inline_value = is_inline ? slice_of(key.data + key.size, entry->value_size)
+        .type = (uint8_t)key_type_of(entry->type, entry->short_size),
+        .inline_value = is_inline ? slice_of(key.data + key.size, entry->short_size)
                                   : slice_of(NULL, 0),
     };
 }

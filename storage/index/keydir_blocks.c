@@ -41,7 +41,8 @@ NOINLINE uint64_t keydir_blocks_removed_size(const struct keydir *keydir, struct
 
     struct keyed_block_mask mask;
     const struct slice value = keydir_info(mask_entry).inline_value;
-    if (section == ELEMENT_BLOCK) return list_removed_size(key, block->value_size, value);
+    if (section == ELEMENT_BLOCK)
+        return list_removed_size(key, keydir_entry_value_size(block), value);
     if (!keyed_block_mask_decode(value, &mask)) return 0;
-    return (uint64_t)block->value_size * mask.removed_share / KEYED_BLOCK_SHARES;
+    return (uint64_t)keydir_entry_value_size(block) * mask.removed_share / KEYED_BLOCK_SHARES;
 }

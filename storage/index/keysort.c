@@ -46,7 +46,7 @@ static const struct keydir_entry *entry_of(const struct sort *sort, const struct
 
 static uint32_t string_size(enum btree_order order, const struct keydir_entry *entry)
 {
-    return entry->key_last + 1u + (order == BTREE_BY_EXPIRY ? 8 : 0);
+    return (uint32_t)keydir_entry_key(entry).size + (order == BTREE_BY_EXPIRY ? 8 : 0);
 }
 
 /* Eight bytes of @key from @at on, big-endian, zeros behind its end. */

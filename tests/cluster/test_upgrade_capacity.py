@@ -121,6 +121,13 @@ class Limits:
         self.fill_index(lambda n: [("SET", f"{n:01000}", 1)], 0.95 * 15 / 16)
         self.upgrade(lambda: self.send_each(lambda n: [("APPEND", n, "x\n")], range(200)))
 
+    def test_an_index_of_short_keys_does_not_grow(self):
+        """These entries end on a multiple of 8 bytes, so any additional byte would cost 8."""
+        self.start()
+        self.send_each(lambda n: [("SET", f"{n:09}", 1)], range(30_000))
+        self.node.options["max-index-memory"] = self.info("used_memory_index") * 100 // 97
+        self.upgrade(lambda: None)
+
     def test_max_index_memory_rejects_nothing(self):
         self.start()
         self.send_each(values, range(300))

@@ -218,7 +218,7 @@ TEST(memory_limit, a_node_exits_when_the_index_no_longer_fits)
     begin_limited();
     fill();
     fixture.net.ceiling = &ceiling;
-    fixture.config.memory_size = 2 * MIB - 2 * KIB; /* Half of it is just below the full index. */
+    fixture.config.memory_size = 2 * MIB;
     fixture.config.heap_size_max = mem_used();
     pass(60);
     EXPECT_EQ(core_failed(fixture.core), EXIT_BAD_CONFIG);

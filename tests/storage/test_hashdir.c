@@ -21,8 +21,7 @@ static uint32_t entry_of(struct slab *slab, struct slice key)
     const uint32_t ref = slab_alloc(slab, entry_size(key));
     struct keydir_entry *entry = slab_at(slab, ref);
     memset(entry, 0, entry_size(key));
-    entry->key_last = (uint16_t)(key.size - 1);
-    memcpy(entry->bytes, key.data, key.size);
+    (void)keydir_entry_set_key(entry, key);
     return ref;
 }
 
@@ -36,7 +35,7 @@ static int compare_refs(const void *a, const void *b)
 static void count_visit(void *context, const struct keydir_entry *entry)
 {
     uint64_t *sum = context;
-    *sum += entry->key_last + 1u;
+    *sum += keydir_entry_key(entry).size;
 }
 
 /* Keys that all belong into the first bucket: it needs several further buckets. */

@@ -576,6 +576,37 @@ TEST(keydir, keys_and_values_of_extreme_sizes)
     keydir_destroy(keydir);
 }
 
+/* Long keys and large values keep their sizes outside the fixed part of an entry. */
+TEST(keydir, sizes_survive_changes_between_the_short_and_the_long_form)
+{
+    static const uint64_t key_sizes[] = {1, 254, 255, 256, 257, KEY_SIZE_MAX};
+    static const uint64_t value_sizes[] = {0,
+                                           3,
+                                           4,
+                                           64,
+                                           KEYDIR_LARGE_VALUE - 1,
+                                           KEYDIR_LARGE_VALUE,
+                                           KEYDIR_LARGE_VALUE + 1,
+                                           VALUE_SIZE_MAX};
+    static uint8_t bytes[KEY_SIZE_MAX];
+    struct keydir *keydir = keydir_create(1);
+    struct prng prng = prng_seed(1);
+    for (uint32_t i = 0; i < sizeof bytes; i++) bytes[i] = (uint8_t)(1 + i % 251);
+    for (uint64_t step = 1; step <= 3000; step++) {
+        const struct slice key = slice_of(bytes, key_sizes[prng_below(&prng, 6)]);
+        const struct slice value = slice_of(bytes + step, value_sizes[prng_below(&prng, 8)]);
+        const uint64_t expiry_ms = prng_below(&prng, 2) * 1000;
+        keydir_put(keydir, key, value, 0, step, expiry_ms, (struct place){1, 8}, NULL);
+        const struct keydir_info info = keydir_info(keydir_find(keydir, key));
+        EXPECT_TRUE(slice_equal(info.key, key));
+        EXPECT_EQ(info.value_size, value.size);
+        EXPECT_EQ(info.expiry_ms, expiry_ms);
+        EXPECT_TRUE(!info.is_inline || slice_equal(info.inline_value, value));
+        keydir_check(keydir);
+    }
+    keydir_destroy(keydir);
+}
+
 TEST(keydir, arguments_may_borrow_from_the_entry_that_changes)
 {
     struct keydir *keydir = keydir_create(9);
@@ -636,7 +667,7 @@ TEST(keydir, memory_follows_the_keys)
                    (struct place){0}, NULL);
     }
     EXPECT_LT(count * 40, keydir_memory(keydir));
-    EXPECT_LT(keydir_memory(keydir), count * 132);
+    EXPECT_LT(keydir_memory(keydir), count * 130);
     for (uint64_t i = 0; i < count; i++)
         EXPECT_TRUE(keydir_remove(keydir, numbered(text, i), NULL));
     keydir_check(keydir);

@@ -21,9 +21,8 @@ static uint32_t entry_of(struct slice key, uint64_t expiry_ms)
     struct keydir_entry *entry = slab_at(&slab, ref);
     memset(entry, 0, size);
     entry->has_expiry = expiry_ms > 0;
-    entry->key_last = (uint16_t)(key.size - 1);
     if (expiry_ms > 0) put_u64(entry->bytes, expiry_ms);
-    memcpy(entry->bytes + 8u * entry->has_expiry, key.data, key.size);
+    (void)keydir_entry_set_key(entry, key);
     return ref;
 }
 

@@ -206,7 +206,7 @@ static bool expect_best_effort(const struct shot *shot, uint32_t at)
     EXPECT_EQ(keydir_count(past->keys.undo), entry != NULL);
     if (err == OK && entry != NULL) {
         EXPECT_EQ(entry->revision, key->exists ? key->revision : 0);
-        if (key->exists) EXPECT_EQ(entry->value_size, shot->sizes[at]);
+        if (key->exists) EXPECT_EQ(keydir_entry_value_size(entry), shot->sizes[at]);
         if (key->exists) EXPECT_EQ(keydir_entry_expiry(entry), key->expiry_ms);
     }
     store_past_close(past);

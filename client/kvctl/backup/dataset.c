@@ -385,7 +385,8 @@ static uint64_t section_size(const struct dataset_collection *collection, uint8_
 {
     struct dataset_cursor cursor = dataset_subkeys(collection, section, NULL);
     uint64_t size = 0;
-    for (struct dataset_item item; dataset_next(&cursor, &item);) size += item.entry->value_size;
+    for (struct dataset_item item; dataset_next(&cursor, &item);)
+        size += keydir_entry_value_size(item.entry);
     return size;
 }
 
@@ -399,7 +400,7 @@ uint64_t dataset_size_estimate(struct dataset *dataset, uint32_t database,
     if (key_type_has_chunks(item->type))
         return collection.metadata.count * collection.metadata.chunk_size +
                collection.metadata.string_size / RDB_LZF_RATIO_MAX;
-    const uint64_t assumed = item->entry->value_size +
+    const uint64_t assumed = keydir_entry_value_size(item->entry) +
                              collection.metadata.count * ELEMENT_SIZE_ASSUMED;
     if ((item->type != KEY_LIST && item->type != KEY_STREAM) ||
         (collection.metadata.flags & METADATA_SUBKEYS) == 0)

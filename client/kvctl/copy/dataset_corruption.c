@@ -41,7 +41,7 @@ const char *dataset_corruption(struct dataset *dataset, uint32_t database,
     const enum key_type type = item->type;
     /* The metadata of a collection with subkeys is in the index, so this spares the others a disk read. */
     if (!key_type_is_collection(type) || dataset_is_expired(dataset, item->expiry_ms) ||
-        item->entry->value_size > VALUE_INLINE_MAX ||
+        keydir_entry_value_size(item->entry) > VALUE_INLINE_MAX ||
         !dataset_collection(dataset, database, item, &collection) ||
         (collection.metadata.flags & METADATA_SUBKEYS) == 0)
         return NULL;

@@ -256,7 +256,7 @@ struct libraries_totals libraries_totals(const struct shard *shard)
          entry != NULL && slice_has_prefix(keydir_entry_key(entry), code);
          entry = keydir_next(&cursor)) {
         totals.library_count++;
-        totals.code_size += entry->value_size;
+        totals.code_size += keydir_entry_value_size(entry);
     }
     return totals;
 }

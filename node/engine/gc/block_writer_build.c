@@ -48,7 +48,7 @@ enum err block_writer_read(struct shard *shard, struct fetch **fetch,
                            const struct keydir_entry *entry, uint64_t size_max, struct buf *out)
 {
     struct slice value = {0};
-    if (entry->value_size > size_max) return ERR_TOO_BIG;
+    if (keydir_entry_value_size(entry) > size_max) return ERR_TOO_BIG;
     if (keydir_entry_inline(entry) || !fetch_has(&shard->fetches, *fetch, entry, &value)) {
         enum err err = store_value_now(shard->store, entry, &value);
         if (err == OK && entry->is_packed)
@@ -130,8 +130,8 @@ static enum outcome gather(struct build *build)
             return NOTHING;
         if (key.size != ELEMENT_PREFIX_SIZE + block_name_size(build->target->type)) continue;
         if (batches_find(&shard->batches, build->target->space, key).is_in_flight) continue;
-        if (entry->value_size > BLOCK_VALUE_SIZE_MAX) continue;
-        build->budget -= entry->value_size / 256;
+        if (keydir_entry_value_size(entry) > BLOCK_VALUE_SIZE_MAX) continue;
+        build->budget -= keydir_entry_value_size(entry) / 256;
         const enum err err = block_writer_read(shard, &shard->block_writer.fetch, entry,
                                                BLOCK_VALUE_SIZE_MAX, &build->values);
         if (err == ERR_AGAIN) outcome = WAITS;

@@ -41,10 +41,11 @@ static uint64_t rank_of(const struct packer_work *work, uint8_t section, struct 
 static bool is_packable(enum key_type type, const struct keydir_entry *entry)
 {
     const struct slice key = keydir_entry_key(entry);
-    if (entry->has_expiry || entry->value_size > BLOCK_VALUE_SIZE_MAX) return false;
+    if (entry->has_expiry || keydir_entry_value_size(entry) > BLOCK_VALUE_SIZE_MAX) return false;
     if (!keyed_block_is_type(type)) return keyed_block_name(key).size == block_name_size(type);
     return keyed_block_may_hold(key) &&
-           (key_type_has_chunks(type) || entry->value_size <= KEYED_BLOCK_FIELD_SIZE_MAX);
+           (key_type_has_chunks(type) ||
+            keydir_entry_value_size(entry) <= KEYED_BLOCK_FIELD_SIZE_MAX);
 }
 
 /* Adds subkeys from the start of @span, or for the front of a list from its end. Returns what writing them logged. */
@@ -62,7 +63,7 @@ static uint64_t add_loose(struct packer_work *work, struct span span, struct pac
                              : keydir_next(&cursor);
         if (!is_packable(work->target.type, entry)) continue;
         plan->loose[plan->loose_count++] = entry;
-        size += entry->value_size;
+        size += keydir_entry_value_size(entry);
     }
     work->budget -= (int64_t)(seen / SKIPS_PER_UNIT);
 
@@ -90,7 +91,7 @@ static bool is_outdated(const struct packer_work *work, const struct packer_bloc
     if (removed_count == 0 && logged_size == 0) return false;
     return removed_count * REMOVED_SHARE > block->mask.count ||
            block->mask.removed_share > KEYED_BLOCK_SHARES / REMOVED_SHARE ||
-           logged_size * REWRITE_SHARE >= block->entry->value_size ||
+           logged_size * REWRITE_SHARE >= keydir_entry_value_size(block->entry) ||
            (logged_size > 0 && (shard_rejects_growth(shard) || packer_is_packing_all(shard))) ||
            eviction_is_full(&shard->eviction, (uint8_t)space_database(work->target.space));
 }

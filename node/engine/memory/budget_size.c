@@ -30,7 +30,7 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 
 static uint64_t size_of(const struct keydir_entry *entry)
 {
-    return keydir_entry_key(entry).size + entry->value_size;
+    return keydir_entry_key(entry).size + keydir_entry_value_size(entry);
 }
 
 static uint64_t size_of_subkey(const struct keydir *subkeys, const struct keydir_entry *entry)

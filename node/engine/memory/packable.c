@@ -77,7 +77,8 @@ static bool seems_packable(const struct keydir *subkeys, const struct keydir_ent
     const uint8_t section = key.data[ELEMENT_ID_SIZE];
     const bool is_named = section == ELEMENT_NAME || section == ELEMENT_SCORE;
     if ((section != ELEMENT_ENTRY && !keyed_block_may_hold(key)) ||
-        entry->value_size > (is_named ? KEYED_BLOCK_FIELD_SIZE_MAX : BLOCK_VALUE_SIZE_MAX))
+        keydir_entry_value_size(entry) >
+            (is_named ? KEYED_BLOCK_FIELD_SIZE_MAX : BLOCK_VALUE_SIZE_MAX))
         return false;
 
     const uint64_t count = count_sections(subkeys, key.data, section, section + 1);

@@ -98,7 +98,8 @@ static void add_current(struct migration_chunk *chunk, struct shard *shard, uint
     if (entry == NULL) {
         /* The floor covers KV.ONCE records that are gone. */
         if (!effect_is_internal(&effect)) migration_chunk_add(chunk, effect);
-    } else if (dirty->revision == EXPIRY_COST && entry->value_size > LOCK_OWNER_SIZE_MAX) {
+    } else if (dirty->revision == EXPIRY_COST &&
+               keydir_entry_value_size(entry) > LOCK_OWNER_SIZE_MAX) {
         effect.kind = EFFECT_EXPIRE_AT;
         effect.expiry_ms = keydir_info(entry).expiry_ms;
         migration_chunk_add(chunk, effect);
