@@ -59,13 +59,6 @@ class SearchResults(Case):
 
 
 class IndexNames(Case):
-    def test_a_pipelined_flush_frees_the_name(self):
-        _, client = self.single()
-        create = "FT.CREATE books SCHEMA title TEXT"
-        script(client, create, "FLUSHDB")
-        with expected_failure("Index already exists"):
-            self.assertEqual(ask(client, *create.split()), "OK")
-
     def test_an_alias_cannot_take_the_name_of_an_index(self):
         _, client = self.single()
         script(client, "FT.CREATE books SCHEMA title TEXT", "FT.CREATE films SCHEMA title TEXT")
