@@ -165,7 +165,10 @@ class WithoutFile(UsersCase):
         blocked.send("BLPOP", "list", 0)
         wait_until("the client is blocked", lambda: b"blocked_clients:1\r" in server.call("INFO", "clients"))
         server.call("ACL", "DELUSER", "app")
-        self.assertRaises(Lost, blocked.read)
+        # The shard may reject the pop before the connection is closed.
+        with self.assertRaises(Lost):
+            self.assertRegex(str(blocked.read()), "^NOAUTH")
+            blocked.read()
         self.assertRaises(Lost, app.call, "GET", "k")
 
     def test_acl_pubsub_default(self):
