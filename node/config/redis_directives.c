@@ -221,7 +221,7 @@ static const struct redis_directive directives[] = {
     NUMBER("lfu-log-factor", "10", 0, 0, INT32_MAX),
     NUMBER("list-compress-depth", "0", 0, 0, INT32_MAX),
     NUMBER("list-max-listpack-size list-max-ziplist-size", "-2", 0, INT32_MIN, INT32_MAX),
-    PARAMETER(TEXT, "maxmemory-clients", "0", 0),
+    PARAMETER(TEXT, "maxmemory-clients", "0", IMMUTABLE | CONSTANT),
     NUMBER("maxmemory-eviction-tenacity", "10", 0, 0, 100),
     NUMBER("maxmemory-samples", "5", 0, 1, 64),
     NUMBER("set-max-intset-entries", "512", 0, 0, INT64_MAX),

@@ -434,6 +434,13 @@ enum err redis_parameters_set(struct config *config, struct buf *values, struct 
     /* Tools send all that they have read, and that may be outside Redis' range. */
     const bool is_same = slice_equal(value, buf_slice(&current));
     enum err err = is_same ? OK : normalize(config, values, &parameter, value, &text, message);
+    int64_t size = 0;
+    if (err == OK && parameter.directive->kind == DIRECTIVE_QUERY_LIMIT &&
+        slice_int64(buf_slice(&text), &size) && (uint64_t)size < config_request_limit(config))
+        err = err_say(ERR_INVALID, message,
+                      "requests of up to %" PRIu64
+                      " bytes would still be accepted: lower max-value instead",
+                      config_request_limit(config));
     if (err == OK && !is_same && !slice_equal(buf_slice(&text), buf_slice(&current))) {
         const bool is_immutable = (parameter.directive->flags & DIRECTIVE_IS_IMMUTABLE) != 0;
         const bool is_settable = (parameter.directive->flags & DIRECTIVE_IS_CONSTANT) == 0 ||

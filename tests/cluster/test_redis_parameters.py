@@ -20,7 +20,8 @@ DIFFERENT = {
 DIFFERENT_IN_CLUSTER = {"appenddirname": "", "appendfilename": "", "dbfilename": "", "latency-monitor-threshold": "100", "save": ""}
 OF_THE_MACHINE = {"client-output-buffer-limit", "client-query-buffer-limit", "io-threads", "maxclients", "proto-max-bulk-len",
                   "unixsocketperm"}
-PROTECTIONS = (("min-replicas-to-write", 1), ("min-slaves-to-write", 2), ("tls-ciphers", "HIGH"), ("tls-ciphersuites", "a"),
+PROTECTIONS = (("client-query-buffer-limit", "1mb"), ("maxmemory-clients", "1mb"),
+               ("min-replicas-to-write", 1), ("min-slaves-to-write", 2), ("tls-ciphers", "HIGH"), ("tls-ciphersuites", "a"),
                ("tls-ca-cert-dir", "/a"), ("tls-key-file-pass", "a"), ("tls-port", 1), ("bind", "127.0.0.2"),
                ("hide-user-data-from-log", "yes"), ("proto-max-bulk-len", "1mb"), ("replicaof", "a 1"),
                ("socket-mark-id", 1), ("syslog-enabled", "yes"), ("aclfile", "a"), ("dir", "/"), ("rename-command", "a b"))
