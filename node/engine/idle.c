@@ -168,8 +168,10 @@ static NOINLINE void report(struct shard *shard, uint8_t database, struct slice 
         shard->idle.is_reporting = false;
         return;
     }
-    buf_u8(&state->report, database);
-    buf_sized(&state->report, key);
+    uint8_t *at = buf_extend(&state->report, 1 + sizeof(uint32_t) + key.size);
+    at[0] = database;
+    put_u32(at + 1, (uint32_t)key.size);
+    memcpy(at + 1 + sizeof(uint32_t), key.data, key.size);
 }
 
 NOINLINE void idle_note(const struct eval *eval, const struct keydir_entry *entry)
