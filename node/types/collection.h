@@ -44,6 +44,8 @@ bool collection_exists(const struct collection *collection);
 uint64_t collection_count(const struct collection *collection);
 /* True if it is embedded, or is presented as if it were (collection_small.c). */
 bool collection_is_small(const struct collection *collection);
+/* True if Redis would have a hash with field expiries, or a stored result, in a compact encoding. Reads it. */
+bool collection_is_compact_in_redis(struct collection *collection);
 /* Names the event that subscribers receive if the collection is modified. At most two events. */
 void collection_event(struct collection *collection, enum metadata_event event);
 /* Announces a modification. The functions below call this themselves. */

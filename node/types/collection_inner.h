@@ -167,7 +167,7 @@ void collection_busy_convert(struct collection *collection);
 /* Whether the `elements` are within Redis' limits, so that their subkeys are to get METADATA_SMALL. */
 bool collection_small_fits(const struct collection *collection);
 /* The same for a collection whose subkeys lack that flag, as those of earlier releases do. Reads them. */
-bool collection_small_is_compact_in_redis(struct collection *collection);
+bool collection_small_fits_stored(struct collection *collection);
 /* Sets the flag. Call after the `elements` were converted to subkeys. */
 void collection_small_begin(struct collection *collection);
 /* Call these after a change of a collection with the flag. */

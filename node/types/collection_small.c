@@ -65,7 +65,7 @@ bool collection_small_fits(const struct collection *collection)
 }
 
 /* The first element is read alone, since the others are likely to be as large. */
-bool collection_small_is_compact_in_redis(struct collection *collection)
+bool collection_small_fits_stored(struct collection *collection)
 {
     struct element element;
     if (!fits_redis(collection, &(struct element){.name = slice_text("0")})) return false;
@@ -77,6 +77,14 @@ bool collection_small_is_compact_in_redis(struct collection *collection)
         }
     }
     return true;
+}
+
+bool collection_is_compact_in_redis(struct collection *collection)
+{
+    const uint64_t *dues = collection->metadata.dues;
+    const bool has_expiry = collection->type == KEY_HASH && (dues[0] | dues[1]) != 0;
+    return (has_expiry || (collection_is_flat(collection) && collection->type != KEY_LIST)) &&
+           collection_small_fits_stored(collection);
 }
 
 /* ---- the order record ------------------------------------------------------------------------ */
@@ -223,7 +231,7 @@ void collection_small_sort(struct collection_walk *walk)
 
     const struct collection_order *order = read_order(collection);
     task_work(eval, count / 2);
-    insertion_order_sort(&order->record, collection->type, elements, count, ranks);
+    insertion_order_sort(&order->record, collection->type, elements, count, true, ranks);
     walk->run = task_alloc(eval, walk->left * sizeof *walk->run);
     for (; walk->left > 0; walk->left--) {
         const uint64_t rank = (walk->flags & WALK_REVERSE) != 0 ? walk->rank - walk->run_count

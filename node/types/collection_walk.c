@@ -288,7 +288,7 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
     *next = 0;
     if (collection_is_small(collection) || collection_is_flat(collection) ||
         (cursor == 0 && count < collection->metadata.count &&
-         collection_small_is_compact_in_redis(collection)))
+         collection_small_fits_stored(collection)))
         return collection_walk(collection, 0, UINT64_MAX, flags);
     if (collection->metadata.has_tombstones)
         return collection_tombstones_scan(collection, cursor, count, flags, next);

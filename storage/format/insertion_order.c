@@ -124,8 +124,8 @@ static uint32_t look_up(const struct insertion_order *order, const uint16_t slot
 
 /* Fills @ranks with the integers that have no entry, in ascending order. Marks them in @is_placed. */
 static uint32_t sort_integers(const struct insertion_order *order, const uint16_t slots[SLOT_COUNT],
-                              const struct element *elements, uint32_t count, uint16_t *ranks,
-                              bool *is_placed)
+                              const struct element *elements, uint32_t count, bool is_whole,
+                              uint16_t *ranks, bool *is_placed)
 {
     struct integer integers[INSERTION_ORDER_COUNT_MAX];
     uint32_t found = 0;
@@ -136,7 +136,8 @@ static uint32_t sort_integers(const struct insertion_order *order, const uint16_
 
     uint32_t kept = 0;
     for (uint32_t i = 0; i < found; i++) {
-        if (found == count || look_up(order, slots, elements[integers[i].rank].name) == 0)
+        if ((is_whole && found == count) ||
+            look_up(order, slots, elements[integers[i].rank].name) == 0)
             integers[kept++] = integers[i];
     }
     qsort(integers, kept, sizeof *integers, compare_integers);
@@ -148,15 +149,17 @@ static uint32_t sort_integers(const struct insertion_order *order, const uint16_
 }
 
 void insertion_order_sort(const struct insertion_order *order, enum key_type type,
-                          const struct element *elements, uint32_t count, uint16_t *ranks)
+                          const struct element *elements, uint32_t count, bool is_whole,
+                          uint16_t *ranks)
 {
     uint16_t slots[SLOT_COUNT] = {0};
     uint16_t owners[1 + TAG_COUNT_MAX] = {0}; /* By the result of look_up(): a rank plus 1. */
     bool is_placed[INSERTION_ORDER_COUNT_MAX] = {0};
     CHECK(count <= INSERTION_ORDER_COUNT_MAX);
     index_tags(order, slots);
-    uint32_t done = type == KEY_SET ? sort_integers(order, slots, elements, count, ranks, is_placed)
-                                    : 0;
+    uint32_t done = type == KEY_SET
+                        ? sort_integers(order, slots, elements, count, is_whole, ranks, is_placed)
+                        : 0;
 
     for (uint32_t i = 0; i < count; i++) {
         const uint32_t position = is_placed[i] ? 0 : look_up(order, slots, elements[i].name);

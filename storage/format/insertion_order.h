@@ -33,8 +33,9 @@ bool insertion_order_remove(struct insertion_order *order, struct slice name);
 
 /* Fills @ranks with the positions in @elements, in the order that clients see. Integers of a set come first and ascend
  * if they have no entry, or if the set has no other members. Other names without an entry come last.
- * @count is at most INSERTION_ORDER_COUNT_MAX. */
+ * @count is at most INSERTION_ORDER_COUNT_MAX. @is_whole: the collection has no other elements. */
 void insertion_order_sort(const struct insertion_order *order, enum key_type type,
-                          const struct element *elements, uint32_t count, uint16_t *ranks);
+                          const struct element *elements, uint32_t count, bool is_whole,
+                          uint16_t *ranks);
 
 #endif

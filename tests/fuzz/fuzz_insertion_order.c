@@ -10,7 +10,7 @@ static void check_sort(const struct insertion_order *order, enum key_type type,
 {
     uint16_t ranks[INSERTION_ORDER_COUNT_MAX];
     bool is_seen[INSERTION_ORDER_COUNT_MAX] = {0};
-    insertion_order_sort(order, type, elements, count, ranks);
+    insertion_order_sort(order, type, elements, count, count % 2 == 0, ranks);
     for (uint32_t i = 0; i < count; i++) {
         CHECK(ranks[i] < count);
         CHECK(!is_seen[ranks[i]]);

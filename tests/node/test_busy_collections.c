@@ -170,7 +170,7 @@ TEST(busy_collections, growth_or_a_field_expiry_ends_the_small_form)
     EXPECT_EQ(subkey_count(), 511);
     make_busy_hash("e");
     EXPECT_TEXT(ask("hpexpire e 10 fields 1 hits"), "*1 :1 ");
-    EXPECT_TEXT(ask("object encoding e"), "$9 hashtable ");
+    EXPECT_TEXT(ask("object encoding e"), "$10 listpackex ");
     UNTIL(subkey_count() == 511 + 22)
     end();
 }

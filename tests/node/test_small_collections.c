@@ -123,6 +123,7 @@ TEST(small_collections, a_hash_with_field_expiry_is_scanned_in_one_call)
     fill("h", "f", 1, 200, "v");
     EXPECT_TEXT(ask("hpexpire h 100000 fields 1 f1"), "*1 :1 ");
     EXPECT_BEGINS(ask("hscan h 0 novalues"), "*2 $1 0 *200 ");
+    EXPECT_TEXT(ask("object encoding h"), "$10 listpackex ");
     end();
 }
 
@@ -137,6 +138,7 @@ TEST(small_collections, up_to_512_integers_ascend_without_an_order_record)
     EXPECT_TEXT(ask("object encoding s"), "$6 intset ");
 
     EXPECT_TEXT(ask("sunionstore result s"), ":512 ");
+    EXPECT_TEXT(ask("object encoding result"), "$6 intset ");
     EXPECT_TEXT(ask("srem result 0"), ":1 ");
     assert_true(is_sequence(SMEMBERS("result"), "", 1, 511));
     EXPECT_TEXT(ask("sadd result word"), ":1 ");

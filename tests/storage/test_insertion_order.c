@@ -45,7 +45,7 @@ static void expect_order(const struct insertion_order *order, enum key_type type
     struct insertion_order stored;
     insertion_order_decode(&stored, insertion_order_value(order));
     for (uint32_t i = 0; i < count; i++) elements[count - 1 - i].name = slice_text(names[i]);
-    insertion_order_sort(&stored, type, elements, count, ranks);
+    insertion_order_sort(&stored, type, elements, count, true, ranks);
     for (uint32_t i = 0; i < count; i++) EXPECT_EQ(ranks[i], count - 1 - i);
 }
 
@@ -86,6 +86,18 @@ TEST(insertion_order, integers_of_a_set_ascend_until_it_has_another_member)
     expect_order(&order, KEY_SET, (const char *[]){"2", "10", "007", "1"}, 4);
     expect_order(&order, KEY_SET, (const char *[]){"1", "2", "10"}, 3);
     expect_order(&order, KEY_HASH, (const char *[]){"007", "1", "2"}, 3);
+}
+
+TEST(insertion_order, integers_that_are_only_a_part_of_a_set_keep_their_order)
+{
+    const struct element added[] = {{.name = slice_text("3")}, {.name = slice_text("5")}};
+    struct insertion_order order = {0};
+    uint16_t ranks[2];
+    assert_true(insertion_order_append(&order, slice_text("word")));
+    assert_true(insertion_order_append(&order, slice_text("5")));
+    assert_true(insertion_order_append(&order, slice_text("3")));
+    insertion_order_sort(&order, KEY_SET, added, 2, false, ranks);
+    EXPECT_EQ(ranks[0], 1);
 }
 
 TEST(insertion_order, a_full_or_malformed_record_loses_only_the_order)

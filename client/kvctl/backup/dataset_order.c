@@ -50,7 +50,8 @@ void dataset_order_sort(const struct dataset_collection *collection)
     uint16_t ranks[INSERTION_ORDER_COUNT_MAX];
     insertion_order_decode(&order, dataset_next(&cursor, &item) ? dataset_value(dataset, &item)
                                                                 : (struct slice){0});
-    insertion_order_sort(&order, collection->type, elements, count, ranks);
+    insertion_order_sort(&order, collection->type, elements, count,
+                         count == collection->metadata.count, ranks);
     dataset->sorted.size = 0;
     for (uint32_t i = 0; i < count; i++)
         buf_append(&dataset->sorted, &elements[ranks[i]], sizeof *elements);

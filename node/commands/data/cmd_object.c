@@ -41,8 +41,11 @@ static void encoding_of_collection(struct eval *eval)
     eval->hits = 0; /* Opening counts it again. */
     const enum key_type type = collection_type(eval, eval->args[2]);
     struct collection *collection = collection_open(eval, eval->args[2], type);
-    if (!collection_is_small(collection)) {
+    const bool is_small = collection_is_small(collection);
+    if (!is_small && !collection_is_compact_in_redis(collection)) {
         resp_put_text(eval->out, type_table[type].encoding);
+    } else if (!is_small && type == KEY_HASH) {
+        resp_put_text(eval->out, "listpackex");
     } else {
         resp_put_text(eval->out,
                       type == KEY_SET && has_integers_only(collection) ? "intset" : "listpack");
