@@ -47,7 +47,7 @@ static const struct redis_directive directives[] = {
     {DIRECTIVE_LOG_FORMAT, "log-format", .option = "log-format"},
     {DIRECTIVE_KEEPALIVE, "tcp-keepalive", .value = "", .max = INT32_MAX},
     {DIRECTIVE_CHANNELS, "acl-pubsub-default", .value = "", .choices = "allchannels resetchannels"},
-    {DIRECTIVE_APPEND_ONLY, "appendonly", FIELD(appendonly), .value = "yes", .flags = CONSTANT},
+    {DIRECTIVE_APPEND_ONLY, "appendonly", FIELD(appendonly), .value = "yes"},
     {DIRECTIVE_FLAG, "daemonize", FIELD(daemonize), .value = "no", .flags = IMMUTABLE},
     {DIRECTIVE_FLAG, "ignore-redis-files", FIELD(ignore_redis_files), .flags = IMMUTABLE},
     {DIRECTIVE_TEXT, "logfile", FIELD(logfile), .value = "", .flags = IMMUTABLE},

@@ -238,6 +238,7 @@ static const char *text_in_force(const struct config *config, enum redis_directi
     if (kind == DIRECTIVE_PEER_TLS)
         return config->peer_cert_file[0] != 0 && !config->allow_plain_peers ? "yes" : "no";
     if (kind == DIRECTIVE_SHUTDOWN) return "default";
+    if (kind == DIRECTIVE_APPEND_ONLY) return "yes";
     return kind == DIRECTIVE_SAVE || kind == DIRECTIVE_FILE_NAME ? "" : NULL;
 }
 
@@ -379,8 +380,8 @@ void redis_parameters_note(const struct config *config, struct buf *values, cons
 
 bool redis_parameters_is_temporary(const struct buf *values)
 {
-    const char *appendonly = redis_parameters_recall(values, "appendonly");
-    return appendonly != NULL && strcmp(appendonly, "no") == 0;
+    const char *value = redis_parameters_recall(values, REDIS_PARAMETERS_TEMPORARY);
+    return value != NULL && strcmp(value, "yes") == 0;
 }
 
 /* Returns why the node cannot go from @before to the different, valid @value, or NULL. @after has that value. */
@@ -416,7 +417,7 @@ static enum err change(struct config *config, struct buf *values, const struct p
     const char *why = err == OK ? refusal(before, conf, parameter->directive, value) : NULL;
     if (why != NULL) err = err_say(ERR_INVALID, message, "%s", why);
     if (err == OK && !redis_conf_is_temporary(conf))
-        redis_parameters_report(values, "appendonly", "yes");
+        redis_parameters_report(values, REDIS_PARAMETERS_TEMPORARY, "no");
     redis_conf_close(conf);
     mem_free(conf);
     mem_free(before);

@@ -9,6 +9,8 @@
 
 #include "node/config/config.h"
 
+/* An entry among the values that no client can name: "yes" while the data is temporary. */
+#define REDIS_PARAMETERS_TEMPORARY "(temporary)"
 #define REDIS_PARAMETERS_NAME_SIZE 64u
 
 /* Returns the value that is stored under exactly @name, or NULL. */

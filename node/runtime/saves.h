@@ -20,6 +20,7 @@ enum saves_kind {
 
 struct saves {
     enum saves_kind requested; /* The core raises it, and the host clears it. */
+    bool is_rewrite_requested; /* Likewise, for BGREWRITEAOF. */
     /* Written by the host. */
     enum saves_kind running;
     uint64_t begun_count;         /* The number of the last save that began. */

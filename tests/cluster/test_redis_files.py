@@ -5,13 +5,15 @@ import os
 import pathlib
 import shutil
 import signal
+import socket
+import subprocess
 import time
 
 import harness
 from certs import Certs
 from harness import Client, Lost, Mount, ReplyError, free_port, wait_until
 from redis_files import FilesCase, children_of, content, fill, helper_of, is_alive, persistence
-from redis_mode import Server, UnixClient
+from redis_mode import NOBODY, Server, UnixClient
 
 NO_SAVE = ("--save", "")
 ONLY_AOF = (*NO_SAVE, "--appendonly", "yes")
@@ -263,6 +265,7 @@ class Loading(FilesCase):
         good = self.dump.read_bytes()
         unsupported = b"REDIS0009\xfe\x00\x00\x01a\x01a\xfe\x20\x00\x01k\x01v\xff" + bytes(8)
         for bad, reason in ((good[:-12], "truncated"), (good.replace(b"xxx", b"xyx"), "checksum"), (b"text", "no RDB file header"),
+                            (b"", "empty"),
                             (unsupported, "database")):
             self.dump.write_bytes(bad)
             self.assert_rejected(f"cannot load dump.rdb, and no data was changed: .*{reason}")
@@ -378,7 +381,7 @@ class AppendOnly(FilesCase):
                 self.assertAlmostEqual(int(server.call("TIME")[0]), time.time(), delta=5)
                 idle = [entry[2] for entry in server.call("XPENDING", "stream", "group", "-", "+", 9)]
                 self.assertEqual([0 < ms < 120_000 for ms in idle], [True, True], idle)
-                self.assertFalse((self.dir / "appendonlydir").exists())
+                self.assertEqual(os.listdir(self.dir / "appendonlydir"), ["appendonly.aof.manifest"])
                 server.call("SET", "later", 1)
                 server.stop()
                 self.assertEqual(set(self.saved()), {*expected, (0, b"later")})
@@ -391,7 +394,8 @@ class AppendOnly(FilesCase):
             for stop in (Server.stop, Server.kill, Server.stop):
                 server = self.start(*ONLY_AOF)
                 self.assertEqual(server.call("INCR", "starts"), count := count + 1)
-                self.assertEqual(list(self.dir.glob("appendonly*")), [])
+                self.assertEqual([path.name for path in self.dir.rglob("appendonly.aof*") if "replaced" not in path.parts],
+                                 ["appendonly.aof.manifest"])
                 stop(server)
             self.copy_volume(["cp", "-r"])
             with self.redis(release, "--appendonly", "yes") as redis:
@@ -415,15 +419,168 @@ class AppendOnly(FilesCase):
     def test_appendonly_selects_the_file_as_in_redis(self):
         (self.dir / "appendonly.aof").write_bytes(Client.encode(["SET", "key", "from the AOF"]))
         self.place(key="from the dump")
-        for flags, value in (((), b"from the dump"), (ONLY_AOF, b"from the AOF")):
-            server = self.start(*flags)
-            self.assertEqual(server.call("GET", "key"), value)
-            server.stop()
+        server = self.start()
+        self.assertEqual(server.call("GET", "key"), b"from the dump")
+        server.stop()
+        self.assert_rejected("may lack writes", *ONLY_AOF)
+        (data,) = self.dir.glob("flashkv-data/*/data")
+        data.rename(self.top / "moved")
+        server = self.start(*ONLY_AOF)
+        self.assertEqual(server.call("GET", "key"), b"from the AOF")
+        server.stop()
         self.place(key="restored")
         for flags, value in ((ONLY_AOF, b"from the AOF"), ((), b"restored")):
             server = self.start(*flags)
             self.assertEqual(server.call("GET", "key"), value)
             server.stop()
+
+
+class Invariants(FilesCase):
+    """Those of host_redis_files.h."""
+
+    def fill_aof(self, *options, **keys):
+        with self.redis(None, "--appendonly", "yes", *options) as redis:
+            redis.call("MSET", *(word for pair in keys.items() for word in pair))
+
+    def files(self):
+        return {path: path.read_bytes() for path in self.dir.rglob("*") if path.is_file() and "flashkv-data" not in path.parts}
+
+    def keys(self, *flags, stop=Server.stop):
+        server = self.start(*flags)
+        keys = b" ".join(sorted(server.call("KEYS", "*"))).decode()
+        stop(server)
+        return keys
+
+    def write(self, key, *flags, stop=Server.stop):
+        server = self.start(*flags)
+        server.call("SET", key, 1)
+        stop(server)
+
+    def assert_redis_fails(self):
+        done = subprocess.run(["redis-server", "--port", "0", "--unixsocket", self.top / "s", "--appendonly", "yes"],
+                              cwd=self.dir, capture_output=True, text=True, timeout=20, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("start-and-stop-FlashKV", done.stdout)
+
+    def test_a_failed_start_changes_nothing(self):
+        for key in ("first", "second"):
+            self.fill_aof(**{key: 1})
+            before = self.files()
+            with socket.create_server(("127.0.0.1", 0)) as busy:
+                self.assert_rejected("in use", *ONLY_AOF, port=busy.getsockname()[1])
+            self.assert_rejected("missing/s", *ONLY_AOF, "--unixsocket", "missing/s")
+            self.assertEqual((self.files(), list(self.dir.glob("flashkv-data/replaced/*-data"))), (before, []))
+            self.assertIn(key, self.keys(*ONLY_AOF))
+
+    def test_the_file_of_a_running_redis_stays(self):
+        with self.redis(None, "--appendonly", "yes") as redis:
+            redis.call("SET", "a", 1)
+            self.assert_rejected("another process is writing", *ONLY_AOF)
+            self.write("other", *ONLY_AOF, "--ignore-redis-files", "yes")
+            redis.call("SET", "b", 1)
+        with self.redis(None, "--appendonly", "yes") as redis:
+            self.assertEqual(redis.call("DBSIZE"), 2)
+
+    def test_an_old_file_does_not_replace_later_writes(self):
+        self.fill_aof(old=1)
+        self.write("new")
+        self.assert_rejected("may lack writes.*--ignore-redis-files yes.*move flashkv-data", *ONLY_AOF)
+        self.assertEqual(self.keys(*ONLY_AOF, "--ignore-redis-files", "yes"), "new")
+        self.assertEqual(self.keys(*ONLY_AOF), "new")
+
+    def test_a_rewrite_sets_the_old_file_aside(self):
+        for number, command in enumerate((("CONFIG", "SET", "appendonly", "yes"), ("BGREWRITEAOF",))):
+            self.dir = self.top / str(number)
+            self.dir.mkdir()
+            self.fill_aof(old=1)
+            server = self.start()
+            self.assertEqual(server.call("CONFIG", "GET", "appendonly")[1], b"no")
+            server.call(*command)
+            wait_until("it is gone", lambda: not list(self.dir.glob("appendonlydir/*.incr.aof")))
+            server.call("SET", "new", 1)
+            server.stop()
+            self.assertEqual(self.keys(*ONLY_AOF), "new")
+
+    def test_other_servers_keep_their_files(self):
+        options = {name: ("--dbfilename", f"{name}.rdb", "--appendfilename", name) for name in ("a", "a.1", "b")}
+        for name, flags in options.items():
+            self.fill_aof(*flags, **{name: 1})
+        for name, flags in options.items():
+            self.assertEqual(self.keys(*ONLY_AOF, *flags), name)
+
+    def test_the_data_follows_a_change_of_dbfilename(self):
+        other = (*ONLY_AOF, "--dbfilename", "other.rdb")
+        self.write("a", *ONLY_AOF, stop=Server.kill)
+        self.assert_rejected("in the data of dbfilename dump.rdb", *other)
+        self.write("b", *ONLY_AOF)
+        self.write("c", *other, stop=Server.kill)
+        self.assert_rejected("in the data of dbfilename other.rdb", *ONLY_AOF)
+        self.write("d", *other)
+        self.assertEqual(self.keys(*ONLY_AOF), "a b c d")
+
+    def test_the_file_for_other_data_is_no_restore(self):
+        other = (*ONLY_AOF, "--dbfilename", "other.rdb")
+        first = self.start(*ONLY_AOF)
+        first.call("SET", "a", 1)
+        self.write("b", *other)
+        first.stop()
+        for _ in range(2):
+            self.assertEqual((self.keys(*other), self.keys(*ONLY_AOF)), ("b", "a"))
+
+    def test_the_last_backup_is_restored_with_its_times(self):
+        backup = self.dir / "backup"
+        for script in ("cp -p backup dump.rdb", "rm dump.rdb && cp -p backup dump.rdb", "mv backup dump.rdb"):
+            server = self.start()
+            server.call("SET", "good", 1)
+            server.call("SAVE")
+            shutil.copy2(self.dump, backup)
+            server.call("SET", "junk", 1)
+            server.kill()
+            subprocess.run(script, shell=True, cwd=self.dir, check=True)
+            self.assertEqual(self.keys(), "good", script)
+
+    def test_a_change_of_attributes_is_no_restore(self):
+        for count, script in enumerate(("true", "chown -R $(id -u) .", "chmod 400 dump.rdb", "ln dump.rdb link"), 1):
+            server = self.start()
+            server.call("SAVE")
+            server.call("INCR", "count")
+            server.kill()
+            subprocess.run(script, shell=True, cwd=self.dir, check=True)
+            server = self.start()
+            self.assertEqual(int(server.call("GET", "count")), count, script)
+            self.assertRegex(server.log.read_text(), "dump.rdb is not loaded.*touch it")
+            server.kill()
+
+    def test_redis_does_not_start_empty_after_a_crash(self):
+        self.write("a", *ONLY_AOF)
+        self.write("b", *ONLY_AOF, stop=Server.kill)
+        self.assert_redis_fails()
+        shutil.copytree(self.dir / "appendonlydir", self.top / "restored/appendonlydir")
+        self.assert_rejected("placeholder", *ONLY_AOF, "--dir", self.top / "restored")
+        shutil.rmtree(self.dir / "appendonlydir")
+        self.fill_aof(c=1)
+        self.assert_rejected("may lack writes", *ONLY_AOF)
+        self.assertEqual(self.keys(*ONLY_AOF, "--ignore-redis-files", "yes"), "a b")
+
+    def test_a_stop_that_cannot_save_fails(self):
+        server = self.start(*ONLY_AOF)
+        server.call("SET", "a", 1)
+        os.kill(helper_of(server, server.process.terminate), signal.SIGKILL)
+        self.assertEqual(server.process.wait(30), harness.EXIT_DISK)
+        self.assert_redis_fails()
+        self.assertEqual(self.keys(*ONLY_AOF), "a")
+
+    def test_root_does_not_lock_the_owner_out(self):
+        if not harness.is_root():
+            self.skipTest("needs root")
+        self.drop_privileges()
+        as_owner, self.prefix = self.prefix, []
+        self.write("a")
+        self.assertEqual({path.stat().st_uid for path in self.dir.rglob("*")}, {NOBODY})
+        shutil.rmtree(self.dir / "flashkv-data")
+        self.write("b", *self.key())  # Only root can read the key.
+        self.prefix = as_owner
+        self.assert_rejected("belongs to user 0.*chown -R")
 
 
 if __name__ == "__main__":

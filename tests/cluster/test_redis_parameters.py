@@ -13,11 +13,12 @@ from redis_parameters import get, recorded, set_one
 
 # Where Redis' default would not be true.
 DIFFERENT = {
-    "appendfsync": "always", "appendonly": "yes", "cluster-require-full-coverage": "no", "crash-memcheck-enabled": "no",
+    "appendfsync": "always", "cluster-require-full-coverage": "no", "crash-memcheck-enabled": "no",
     "io-threads-do-reads": "yes", "jemalloc-bg-thread": "no", "sanitize-dump-payload": "yes", "set-proc-title": "no",
     "stop-writes-on-bgsave-error": "no", "tcp-backlog": "1024", "tcp-keepalive": "60", "tls-auth-clients": "no",
     "tls-prefer-server-ciphers": "yes", "tls-protocols": "TLSv1.2 TLSv1.3", "tls-session-caching": "no"}
-DIFFERENT_IN_CLUSTER = {"appenddirname": "", "appendfilename": "", "dbfilename": "", "latency-monitor-threshold": "100", "save": ""}
+DIFFERENT_IN_CLUSTER = {"appenddirname": "", "appendfilename": "", "appendonly": "yes",
+                        "dbfilename": "", "latency-monitor-threshold": "100", "save": ""}
 OF_THE_MACHINE = {"client-output-buffer-limit", "client-query-buffer-limit", "io-threads", "maxclients", "proto-max-bulk-len",
                   "unixsocketperm"}
 PROTECTIONS = (("client-query-buffer-limit", "1mb"), ("maxmemory-clients", "1mb"),
@@ -84,7 +85,8 @@ class Parameters(Case):
             server.call("CONFIG", "SET", "appendonly", "no", "save", "")
             self.assertEqual(server.call("CONFIG", "GET", "appendonly")[1], b"no")
             server.call("CONFIG", "SET", *change)
-            self.assertEqual((server.call("CONFIG", "GET", "appendonly")[1], server.call("INCR", "starts")), (b"yes", starts))
+            self.assertEqual((server.call("CONFIG", "GET", "appendonly")[1], server.call("INCR", "starts")),
+                             (b"yes" if change[0] == "appendonly" else b"no", starts))
             if change[0] == "save":
                 harness.wait_until("the save point has written the file", (self.dir / "dump.rdb").exists)
             server.kill()

@@ -80,6 +80,14 @@ class Upgrade(FilesCase):
         self.place(key="restored")
         self.assertEqual(self.start().call("GET", "key"), b"restored")
 
+    def test_the_old_append_only_file_is_not_loaded_when_it_is_put_back(self):
+        aof, commands = self.dir / "appendonly.aof", Client.encode(["SET", "key", "from the AOF"])
+        aof.write_bytes(commands)
+        self.import_with_old(*AOF).stop()
+        self.start(*AOF).stop()
+        aof.write_bytes(commands)
+        self.assert_kept(*AOF)
+
     def test_an_import_after_a_rollback_is_not_repeated(self):
         old = self.start_old()
         old.call("SET", "first", 1)

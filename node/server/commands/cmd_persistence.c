@@ -88,6 +88,8 @@ void cmd_lastsave(struct eval *eval)
 void cmd_bgrewriteaof(struct eval *eval)
 {
     if (!save(eval)) return;
+    struct saves *saves = eval->core->net->saves;
+    if (saves != NULL) saves->is_rewrite_requested = true;
     store_compact(eval->shard->store);
     resp_put_simple(eval->out, "Background append only file rewriting started");
 }

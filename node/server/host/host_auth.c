@@ -29,6 +29,7 @@ static struct {
     struct config *config;
     struct core *core;
     struct slice user_lines; /* the `user` directives of redis.conf */
+    bool is_data_replaced;   /* By Redis' files, once the listeners are open. */
     bool may_be_exempt;
     bool is_open;                        /* known to be open even before the log is read */
     uint64_t read_count, applied_number; /* See host_auth_file.number. */
@@ -344,6 +345,7 @@ enum err host_auth_check_replacement(struct config *config, struct slice lines, 
     struct host_disk *disk = host_disk_peek(path, config->encryption_key_file);
     bool is_open = false;
     auth.config = config;
+    auth.is_data_replaced = true;
     host_auth_set_users(lines);
     catalog_init(catalog);
     users_init(&stored, &catalog->words);
@@ -374,7 +376,7 @@ enum err host_auth_check(struct config *config, char *message)
 {
     bool is_open = true;
     auth.config = config;
-    auth.may_be_exempt = host_files_exists(config->data, IDENTITY_FILE) &&
+    auth.may_be_exempt = !auth.is_data_replaced && host_files_exists(config->data, IDENTITY_FILE) &&
                          !host_files_exists(config->data, EXPOSURE_FILE);
     protect_secret_options(config);
     for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {

@@ -384,6 +384,8 @@ static int start(struct host *host, char *message)
     enum err err = listen_all(host, message);
     tell_ports(config, host->given);
     if (err == OK) err = host_auth_listen(public_listeners(host), message);
+    if (err == OK && host->options->redis != NULL)
+        err = host_redis_listening(host->options->redis, message);
     if (err != OK) return EXIT_BAD_CONFIG;
     host->shared.data_files_max = files_reserved(host->file_limit) / 2;
     if (config->batch_sockets) host_batch_open(&host->first.net.batch);
@@ -467,6 +469,11 @@ static void serve(struct host *host)
 
 /* ---- end ------------------------------------------------------------------------------------------------ */
 
+static int stop_code(const struct host_options *options)
+{
+    return options->redis != NULL && options->redis->is_stop_incomplete ? EXIT_DISK : 0;
+}
+
 /* The orderly end. Everything durable is done already: this is for memory checkers and good manners. */
 static void stop(struct host *host)
 {
@@ -484,11 +491,13 @@ static void stop(struct host *host)
     if (is_removed) host_join_leave(&host->first.disk.disk, host->config->name);
     if (!has_threads) host_disk_close(&host->first.disk); /* It holds the lock. */
     if (!has_threads && host->options->redis != NULL) host_redis_stop(host->options->redis);
+    if (has_threads && host->options->redis != NULL)
+        host->options->redis->is_stop_incomplete = true;
     for (uint32_t i = 0; i < 3; i++) uv_close((uv_handle_t *)&host->signals[i], NULL);
     if (has_threads || host_work_count() > 0) {
         /* A name lookup or the read of a file may take long. */
         host_log_line(1, "stopped", "stopped");
-        _exit(0);
+        _exit(stop_code(host->options));
     }
     host_core_close(&host->first);
     host_shared_close(&host->shared);
@@ -546,5 +555,5 @@ int host_loop_run(struct host_options *options, struct config *config)
     stop(host);
     mem_free(host->given);
     mem_free(host);
-    return 0;
+    return stop_code(options);
 }

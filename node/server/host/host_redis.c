@@ -103,8 +103,8 @@ static enum err adopt_files(struct host_redis *redis, char *message)
     struct saves *saves = &redis->save.saves;
     bool is_current = false, is_removed = false;
     if (redis->is_adopted) return OK;
-    if (!host_redis_files_adopt(&redis->conf, redis->load, redis->had_data, &is_current,
-                                &is_removed)) {
+    if (!host_redis_files_adopt(&redis->conf, redis->load, redis->had_data, redis->daemon.file_mode,
+                                &is_current, &is_removed)) {
         return err_say(ERR_IO, message, "dir: cannot write to " HOST_REDIS_DATA_ROOT ": %s",
                        strerror(errno));
     }
@@ -131,8 +131,7 @@ static enum err prepare_data(struct host_redis *redis, struct host_options *opti
     const bool is_usable = existing == NULL ||
                            host_disk_peek_identity(existing, conf->config->encryption_key_file,
                                                    &identity);
-    enum err err = is_usable ? host_redis_files_choose(conf, redis->had_data, &redis->load, message)
-                             : OK;
+    enum err err = is_usable ? host_redis_files_choose(conf, existing, &redis->load, message) : OK;
     if (err == OK && existing != NULL && redis->load != HOST_REDIS_LOAD_NOTHING)
         err = host_auth_check_replacement(conf->config, buf_slice(&conf->users), existing, message);
     if (err == OK)
@@ -140,10 +139,23 @@ static enum err prepare_data(struct host_redis *redis, struct host_options *opti
     if (err != OK || redis->load == HOST_REDIS_LOAD_NOTHING) return err;
 
     err = host_redis_load_run(options, conf, &redis->data, redis->load, message);
-    if (err != OK || redis->data.is_temporary) return err;
-    redis->data.is_unused = false;
-    /* If the start fails later, the next one must not load the files again. */
-    return adopt_files(redis, message);
+    redis->is_staged = err == OK;
+    return err;
+}
+
+enum err host_redis_listening(struct host_redis *redis, char *message)
+{
+    if (!redis->is_staged) return OK;
+    /* Redis may have started during the load. */
+    enum err err = redis->load == HOST_REDIS_LOAD_AOF
+                       ? host_redis_files_check_writers(&redis->conf, message)
+                       : OK;
+    if (err == OK && !redis->data.is_temporary && !host_redis_files_announce(&redis->conf))
+        err = err_say(ERR_IO, message, "dir: cannot write to " HOST_REDIS_DATA_ROOT ": %s",
+                      strerror(errno));
+    if (err == OK) err = host_redis_load_install(&redis->conf, &redis->data, redis->load, message);
+    redis->is_staged = err != OK;
+    return err;
 }
 
 int host_redis_run(int argc, char **argv)
@@ -160,7 +172,7 @@ int host_redis_run(int argc, char **argv)
     enum err err = host_redis_conf_load(&options, &redis.conf, &config, message);
     if (err == OK) err = parse_budget(&redis, message);
     if (err == OK) err = set_up_process(&redis, message);
-    if (err == OK) err = host_redis_owner_adopt(&config, message);
+    if (err == OK) err = host_redis_owner_adopt(&redis.conf, message);
     if (err == OK) err = host_redis_data_open(&redis.data, &redis.conf, message);
     if (err == OK) err = prepare_data(&redis, &options, message);
     if (err != OK) {
@@ -175,7 +187,7 @@ int host_redis_run(int argc, char **argv)
                                             : "each write is fsynced to",
                     config.data);
     log_ignored(buf_slice(&redis.conf.ignored));
-    host_options_adopt_name(&config);
+    if (!redis.is_staged) host_options_adopt_name(&config);
     host_auth_set_users(buf_slice(&redis.conf.users));
     return host_loop_run(&options, &config);
 }
@@ -191,7 +203,8 @@ static void report_options(const struct host_redis *redis, struct core *core)
     core_report_option(core, "pidfile", conf->pidfile);
     core_report_option(core, "logfile", conf->logfile);
     core_report_option(core, "dbfilename", conf->dbfilename);
-    if (redis->data.is_temporary) core_report_option(core, "appendonly", "no");
+    core_report_option(core, "appendonly", conf->appendonly ? "yes" : "no");
+    if (redis->data.is_temporary) core_report_option(core, REDIS_PARAMETERS_TEMPORARY, "yes");
 }
 
 enum err host_redis_keep(struct host_redis *redis, char *message)
@@ -201,14 +214,16 @@ enum err host_redis_keep(struct host_redis *redis, char *message)
     return err == OK ? adopt_files(redis, message) : err;
 }
 
-/* A start on a full disk must succeed, so that clients can delete keys. The next start or save repeats these steps. */
-static void record_start(struct host_redis *redis)
+/* A start on a full disk must succeed, so that clients can delete keys. The next start or save repeats these steps.
+ * But after a load, the next start would load the files again, over the later writes. */
+static enum err record_start(struct host_redis *redis, char *message)
 {
-    char message[ERR_MESSAGE_SIZE];
     if (host_redis_data_keep(&redis->data, message) != OK) host_log_line(2, "redis_data", message);
-    if (adopt_files(redis, message) == OK) return;
+    const enum err err = adopt_files(redis, message);
+    if (err == OK || redis->load != HOST_REDIS_LOAD_NOTHING) return err;
     redis->save.saves.lacks_earlier_writes = true;
     host_log_line(2, "redis_data", message);
+    return OK;
 }
 
 enum err host_redis_start(struct host_redis *redis, struct host_net *net, struct core *core,
@@ -229,7 +244,8 @@ enum err host_redis_start(struct host_redis *redis, struct host_net *net, struct
     save->saves.saved_s = core->started_wall_ms / 1000;
     net->net.saves = &save->saves;
     host_redis_files_clean();
-    if (!redis->data.is_temporary) record_start(redis);
+    save->was_appendonly = redis->conf.appendonly;
+    if (!redis->data.is_temporary && record_start(redis, message) != OK) return ERR_IO;
     redis->data.is_unused = false;
     core_reset_options(core, &redis->budget);
     report_options(redis, core);
@@ -274,6 +290,7 @@ void host_redis_close(struct host_redis *redis)
         host_helper_close(&redis->loader->helper);
     } else {
         redis->is_file_current = host_redis_save_close(&redis->save);
+        redis->is_stop_incomplete = host_redis_save_has_stop_failed(&redis->save);
     }
 }
 
@@ -284,9 +301,11 @@ void host_redis_stop(struct host_redis *redis)
     if (!redis->data.is_temporary && host_redis_data_keep(&redis->data, message) != OK)
         host_log_line(2, "redis_data", message);
     if (redis->is_adopted && redis->is_file_current &&
-        !host_redis_files_finish(&redis->conf, redis->daemon.file_mode))
-        host_log_printf(2, "rdb_failed", "cannot prepare dir for a start of Redis: %s",
+        !host_redis_files_finish(&redis->conf, redis->daemon.file_mode)) {
+        host_log_printf(3, "rdb_failed", "cannot prepare dir for a start of Redis: %s",
                         strerror(errno));
+        redis->is_stop_incomplete = true;
+    }
     host_redis_data_close(&redis->data);
     host_daemon_stop(&redis->daemon);
 }
@@ -294,6 +313,7 @@ void host_redis_stop(struct host_redis *redis)
 void host_redis_fail(struct host_redis *redis, const char *message)
 {
     if (redis->loader != NULL) host_redis_load_fail(redis->loader, message);
+    if (redis->is_staged) host_redis_load_discard(&redis->conf, &redis->data);
     host_daemon_fail(&redis->daemon, message);
     host_redis_data_close(&redis->data);
 }

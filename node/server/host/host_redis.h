@@ -19,6 +19,8 @@ struct host_redis {
     struct host_redis_loader *loader; /* Set only in the child process that loads Redis' files. */
     enum host_redis_load load;        /* What this start has loaded. */
     bool had_data;                    /* There was kept data before that. */
+    bool is_staged;                   /* What was loaded has not replaced the data yet. */
+    bool is_stop_incomplete;          /* The last save or the hand-over has failed. */
     bool is_adopted;                  /* host_redis_files_adopt() has succeeded. */
     bool is_file_current;             /* At the stop, the RDB file has all writes. */
     enum net_shutdown stop;           /* As SHUTDOWN or the signal requests. */
@@ -28,6 +30,8 @@ bool host_redis_wanted(const char *program);
 /* Replaces main(). */
 int host_redis_run(int argc, char **argv);
 
+/* The listeners are open, and the data directory is not yet. Errors have a @message. */
+enum err host_redis_listening(struct host_redis *redis, char *message);
 /* The core has started, and serves no client yet. Errors have a @message. */
 enum err host_redis_start(struct host_redis *redis, struct host_net *net, struct core *core,
                           char *message);

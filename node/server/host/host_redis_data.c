@@ -63,6 +63,14 @@ static enum err explain(const char *path, char *message)
                    path, strerror(errno));
 }
 
+static enum err explain_owner(const char *path, const struct stat *status, char *message)
+{
+    return err_say(ERR_PERMISSION, message,
+                   "dir: %.300s belongs to user %u: run as that user, chown -R it to user %u, or "
+                   "choose another dir",
+                   path, (unsigned)status->st_uid, (unsigned)geteuid());
+}
+
 /* ---- instance directories ------------------------------------------------------------------------------- */
 
 /* Returns a descriptor that holds the lock, or -1 with errno. */
@@ -422,11 +430,7 @@ static enum err open_instance(struct host_redis_data *data, const struct redis_c
     if (fstat(root, &status) != 0) return explain(data->root, message);
     /* The last server to stop removes an empty root. */
     if (lstat(data->root, &current) != 0 || current.st_ino != status.st_ino) return ERR_AGAIN;
-    if (status.st_uid != geteuid()) {
-        return err_say(ERR_PERMISSION, message,
-                       "dir: %.300s belongs to user %u: run as that user, or choose another dir",
-                       data->root, (unsigned)status.st_uid);
-    }
+    if (status.st_uid != geteuid()) return explain_owner(data->root, &status, message);
     if (mkdir(data->instance, 0700) != 0 && errno != EEXIST)
         return explain(data->instance, message);
     data->lock = lock_instance(data->instance);
@@ -441,6 +445,9 @@ static enum err try_open(struct host_redis_data *data, const struct redis_conf *
     if (mkdir(data->root, 0700) != 0 && errno != EEXIST) return explain(data->root, message);
     if (!data->is_outside && !host_tree_sync(".") && errno != EACCES && errno != EINVAL)
         return explain(data->root, message);
+    struct stat status;
+    if (lstat(data->root, &status) == 0 && status.st_uid != geteuid())
+        return explain_owner(data->root, &status, message);
     const int root = lock_path(data->root, LOCK_EX);
     if (root < 0) return errno == ENOENT ? ERR_AGAIN : explain(data->root, message);
     const enum err err = open_instance(data, conf, root, message);

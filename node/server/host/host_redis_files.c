@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "node/server/host/host_log.h"
+#include "node/server/host/host_redis_aof.h"
 #include "node/server/host/host_redis_data.h"
 #include "node/server/host/host_redis_record.h"
 #include "node/server/host/host_tree.h"
@@ -54,52 +55,193 @@ static bool unlock(int lock, bool result)
 
 /* ---- append-only files ---------------------------------------------------------------------------------- */
 
-/* A file that cannot be examined counts, so that loading it reports the problem. */
-static bool has_content(const char *path)
-{
-    struct stat status;
-    return stat(path, &status) == 0 ? status.st_size > 0 : errno == EACCES;
-}
-
-static bool has_manifest(const struct redis_conf *conf)
-{
-    char manifest[CONFIG_PATH_MAX];
-    (void)snprintf(manifest, sizeof manifest, "%s/%s.manifest", conf->appenddirname,
-                   conf->appendfilename);
-    return has_content(manifest);
-}
-
-static bool has_aof(const struct redis_conf *conf)
-{
-    return has_manifest(conf) || has_content(conf->appendfilename);
-}
-
-static bool has_own_aof(const struct redis_conf *conf, const struct host_redis_record *record)
-{
+/* The append-only file, as the records see it. */
+struct aof {
     struct host_redis_file file;
-    return record->aof.size > 0 && host_redis_record_identify(conf->appendfilename, &file) &&
-           host_redis_record_is_same(&file, &record->aof);
+    struct host_redis_guard guard;
+    bool is_own;   /* The last stop has left it. */
+    bool is_known; /* That, or the data is known to be newer. */
+    /* The other dbfilename whose server has left the file or the guard, or empty. */
+    char writer[REDIS_CONF_NAME_SIZE];
+};
+
+static bool is_file(const struct host_redis_file *file, const struct host_redis_file *known)
+{
+    return file->size > 0 && host_redis_record_is_same(file, known);
 }
 
-/* Whether there is one that the data may lack. */
-static bool has_foreign_aof(const struct redis_conf *conf, const struct host_redis_record *record)
+static struct aof inspect_aof(const struct redis_conf *conf, const struct host_redis_record *record)
 {
-    return !record->ignores_aof && (has_own_aof(conf, record) ? has_manifest(conf) : has_aof(conf));
+    struct aof aof = {.file = host_redis_aof_identify(conf),
+                      .guard = host_redis_aof_find_guard(conf)};
+    aof.is_own = is_file(&aof.file, &record->aof);
+    aof.is_known = aof.is_own || is_file(&aof.file, &record->inherited_aof) ||
+                   (record->ignores_aof && is_file(&aof.file, &record->last_aof));
+    if (!aof.is_own) (void)host_redis_record_find_writer(&aof.file, aof.writer);
+    if (aof.file.size == 0 && strcmp(aof.guard.dbfilename, conf->dbfilename) != 0)
+        memcpy(aof.writer, aof.guard.dbfilename, sizeof aof.writer);
+    return aof;
 }
 
-/* Returns whether none is left. The single file of Redis 6 goes first, because a manifest takes precedence over it. */
-static bool set_aof_aside(const struct redis_conf *conf)
+/* Whether the data of @writer began as what this record's last stop has handed over. */
+static bool is_continued_by(const struct host_redis_record *record, const char *writer)
 {
-    static const char reason[] = "FlashKV does not update it";
-    if (has_content(conf->appendfilename) &&
-        !host_redis_data_set_aside(conf->appendfilename, reason))
-        return false;
-    return !has_aof(conf) || host_redis_data_set_aside(conf->appenddirname, reason);
+    struct host_redis_record other;
+    host_redis_record_read(writer, &other);
+    return is_file(&record->aof, &other.last_aof);
+}
+
+/* The record comes first, so that the file is not loaded again if it stays. */
+static bool set_aof_aside(const struct redis_conf *conf, struct host_redis_record *record,
+                          const struct aof *aof)
+{
+    record->last_aof = aof->file;
+    record->ignores_aof = true;
+    if (!host_redis_record_write(conf->dbfilename, record)) return false;
+    if (host_redis_aof_is_in_use(conf)) return true;
+    record->ignores_aof = !host_redis_aof_set_aside(conf);
+    if (record->ignores_aof)
+        host_log_printf(2, "redis_data",
+                        "the append-only file is outdated, and cannot be moved: %s",
+                        strerror(errno));
+    return true;
+}
+
+static void guard(const struct redis_conf *conf, mode_t mode)
+{
+    if (host_redis_aof_is_in_use(conf) || host_redis_aof_guard(conf, mode)) return;
+    host_log_printf(2, "redis_data",
+                    "cannot write to %s: %s; after a crash, Redis would start empty",
+                    conf->appenddirname, strerror(errno));
+}
+
+bool host_redis_files_supersede_aof(const struct redis_conf *conf, bool is_guarded, mode_t mode)
+{
+    struct host_redis_record record;
+    const int lock = host_redis_data_lock();
+    if (lock < 0) return false;
+    host_redis_record_read(conf->dbfilename, &record);
+    const struct aof aof = inspect_aof(conf, &record);
+    /* Without a record, no later start loads the file. */
+    if (record.exists && aof.file.size > 0 && aof.writer[0] == 0 &&
+        (!set_aof_aside(conf, &record, &aof) ||
+         !host_redis_record_write(conf->dbfilename, &record)))
+        return unlock(lock, false);
+    if (is_guarded) guard(conf, mode);
+    return unlock(lock, true);
 }
 
 /* ---- starting ------------------------------------------------------------------------------------------- */
 
-enum err host_redis_files_choose(const struct redis_conf *conf, bool has_data,
+enum err host_redis_files_check_writers(const struct redis_conf *conf, char *message)
+{
+    if (!host_redis_aof_is_in_use(conf)) return OK;
+    return err_say(ERR_LOCKED, message,
+                   "another process is writing the append-only file %.100s: stop that server, or "
+                   "choose another dir or appendfilename",
+                   conf->appendfilename);
+}
+
+/* Redis selects its data by appendfilename, and FlashKV by dbfilename. */
+static enum err refuse_other_name(const struct redis_conf *conf, const struct aof *aof,
+                                  char *message)
+{
+    return err_say(ERR_FOREIGN, message,
+                   "the latest writes for %.80s are in the data of dbfilename %.80s: start with "
+                   "that dbfilename, which can change after a clean stop; or give "
+                   "--ignore-redis-files yes once to start without them",
+                   conf->appendfilename, aof->writer);
+}
+
+static enum err choose_aof_without_data(const struct redis_conf *conf, const struct dump *dump,
+                                        enum host_redis_load *load, char *message)
+{
+    const struct aof aof = inspect_aof(conf, &dump->record);
+    if (aof.file.size > 0) *load = HOST_REDIS_LOAD_AOF;
+    if (aof.file.size > 0 || aof.guard.dbfilename[0] == 0 || aof.guard.is_held) return OK;
+    struct host_redis_record other = {0};
+    if (aof.writer[0] != 0) host_redis_record_read(aof.writer, &other);
+    if (other.exists) return refuse_other_name(conf, &aof, message);
+    if (dump->record.exists || dump->file.size > 0) return OK;
+    return err_say(ERR_NOT_FOUND, message,
+                   "%.80s/%.80s.manifest is FlashKV's placeholder, and has no data: "
+                   "restore " HOST_REDIS_DATA_ROOT
+                   " or the RDB file, or delete the manifest to start empty",
+                   conf->appenddirname, conf->appendfilename);
+}
+
+static enum err choose_aof(const struct redis_conf *conf, const struct host_redis_record *record,
+                           const char *data, enum host_redis_load *load, char *message)
+{
+    const struct aof aof = inspect_aof(conf, record);
+    if (aof.writer[0] != 0 && !is_continued_by(record, aof.writer)) {
+        host_log_printf(2, "redis_data",
+                        "%s belongs to the data of dbfilename %s, and is not loaded: give each "
+                        "server its own appendfilename",
+                        conf->appendfilename, aof.writer);
+        return OK;
+    }
+    if (aof.file.size == 0) return aof.writer[0] != 0 ? refuse_other_name(conf, &aof, message) : OK;
+    if (aof.is_known) {
+        if (!aof.is_own)
+            host_log_line(2, "redis_data",
+                          "the append-only file is older than the data, and is not loaded");
+        return OK;
+    }
+    if (record->aof.size == 0) {
+        return err_say(ERR_FOREIGN, message,
+                       "the append-only file may lack writes that FlashKV's data has: to keep the "
+                       "data, start once with --ignore-redis-files yes; to load the file instead, "
+                       "move %.200s out of dir",
+                       data);
+    }
+    *load = HOST_REDIS_LOAD_AOF;
+    return OK;
+}
+
+/* The time of the last change to a file in the directory @data. */
+static uint64_t last_write_ns(const char *data)
+{
+    uint64_t last_ns = 0;
+    DIR *dir = opendir(data);
+    if (dir == NULL) return UINT64_MAX;
+    for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+        struct stat status;
+        if (fstatat(dirfd(dir), entry->d_name, &status, 0) != 0 || !S_ISREG(status.st_mode) ||
+            strcmp(entry->d_name, "LOCK") == 0)
+            continue;
+        const uint64_t ns = (uint64_t)status.st_mtim.tv_sec * 1000000000u +
+                            (uint64_t)status.st_mtim.tv_nsec;
+        if (ns > last_ns) last_ns = ns;
+    }
+    (void)closedir(dir);
+    return last_ns;
+}
+
+static bool is_empty_file(const char *path)
+{
+    struct stat status;
+    return stat(path, &status) == 0 && S_ISREG(status.st_mode) && status.st_size == 0;
+}
+
+static void explain_unloaded(const struct redis_conf *conf, const struct dump *dump)
+{
+    if (is_foreign(dump)) {
+        host_log_printf(2, "redis_data",
+                        "%s is not loaded, because appendonly is yes: to restore it, start "
+                        "once with --appendonly no",
+                        conf->dbfilename);
+    } else if (is_known(dump) && !dump->record.is_current &&
+               dump->file.origin != HOST_REDIS_IGNORED) {
+        host_log_printf(2, "redis_data",
+                        "%s is not loaded, because the data may have later writes: to return to "
+                        "that file, stop with SHUTDOWN NOSAVE, touch it, and start%s",
+                        conf->dbfilename,
+                        conf->appendonly ? " once with --appendonly no" : " again");
+    }
+}
+
+enum err host_redis_files_choose(const struct redis_conf *conf, const char *data,
                                  enum host_redis_load *load, char *message)
 {
     struct dump dump;
@@ -107,34 +249,55 @@ enum err host_redis_files_choose(const struct redis_conf *conf, bool has_data,
     const int code = errno;
     *load = HOST_REDIS_LOAD_NOTHING;
     /* Release 0.5 has written that data, and the files are those from before. */
-    if (conf->ignore_redis_files || (has_data && !dump.record.exists)) return OK;
+    if (conf->ignore_redis_files || (data != NULL && !dump.record.exists)) return OK;
 
-    if (has_data ? has_foreign_aof(conf, &dump.record) : has_aof(conf)) {
-        if (conf->appendonly) *load = HOST_REDIS_LOAD_AOF;
-        if (conf->appendonly) return OK;
-        host_log_printf(2, "redis_data",
-                        "Redis' append-only file is not loaded without appendonly "
-                        "yes; with it, the file would replace the data");
-    }
-    if (has_data && conf->appendonly) {
-        if (is_foreign(&dump))
-            host_log_printf(2, "redis_data",
-                            "%s is not loaded, because appendonly is yes: to restore it, start "
-                            "once with --appendonly no",
-                            conf->dbfilename);
-        return OK;
+    if (conf->appendonly) {
+        enum err err = host_redis_files_check_writers(conf, message);
+        if (err == OK)
+            err = data != NULL ? choose_aof(conf, &dump.record, data, load, message)
+                               : choose_aof_without_data(conf, &dump, load, message);
+        if (err != OK || *load == HOST_REDIS_LOAD_AOF) return err;
+        if (data != NULL) explain_unloaded(conf, &dump);
+        if (data != NULL) return OK;
+    } else {
+        const struct aof aof = inspect_aof(conf, &dump.record);
+        if (aof.file.size > 0 && (data == NULL || !aof.is_known))
+            host_log_line(2, "redis_data",
+                          "the append-only file is not loaded without appendonly yes");
     }
     if (!is_readable) {
         return err_say(ERR_IO, message,
                        "cannot read %s in dir: %s; correct its permissions, or move it",
                        conf->dbfilename, strerror(code));
     }
-    if (has_data ? is_foreign(&dump) : dump.file.size > 0) *load = HOST_REDIS_LOAD_RDB;
+    if (!conf->appendonly && is_empty_file(conf->dbfilename)) {
+        return err_say(
+            ERR_CORRUPT, message,
+            "cannot load %s, and no data was changed: it is empty; restore it, or delete it",
+            conf->dbfilename);
+    }
+    const bool is_put_back = data != NULL && is_known(&dump) && !dump.record.is_current &&
+                             host_redis_record_is_rewritten(&dump.record, &dump.file,
+                                                            last_write_ns(data));
+    if (data != NULL ? is_foreign(&dump) || is_put_back : dump.file.size > 0)
+        *load = HOST_REDIS_LOAD_RDB;
+    if (*load == HOST_REDIS_LOAD_NOTHING) explain_unloaded(conf, &dump);
     return OK;
 }
 
+bool host_redis_files_announce(const struct redis_conf *conf)
+{
+    struct host_redis_record record;
+    const int lock = host_redis_data_lock();
+    if (lock < 0) return false;
+    host_redis_record_read(conf->dbfilename, &record);
+    if (record.exists) return unlock(lock, true);
+    record.aof.size = 1; /* As after a hand-over, but no file matches it. */
+    return unlock(lock, host_redis_record_write(conf->dbfilename, &record));
+}
+
 bool host_redis_files_adopt(const struct redis_conf *conf, enum host_redis_load load, bool had_data,
-                            bool *is_current, bool *is_removed)
+                            mode_t mode, bool *is_current, bool *is_removed)
 {
     struct dump dump;
     const int lock = host_redis_data_lock();
@@ -143,11 +306,18 @@ bool host_redis_files_adopt(const struct redis_conf *conf, enum host_redis_load 
     struct host_redis_record *record = &dump.record;
     const bool is_inherited = had_data && !record->exists;
     const bool is_ignored = is_inherited || conf->ignore_redis_files;
+    const struct aof aof = inspect_aof(conf, record);
 
-    if (!has_own_aof(conf, record) || (unlink(conf->appendfilename) == 0 && sync_dir()))
-        record->aof = (struct host_redis_file){0};
-    if (is_ignored || load == HOST_REDIS_LOAD_AOF) record->ignores_aof = !set_aof_aside(conf);
-    if (!has_aof(conf)) record->ignores_aof = false;
+    /* The guard comes first, so that Redis cannot start empty in between. A full disk gets a second try below. */
+    if (aof.is_own && conf->appendonly) (void)host_redis_aof_guard(conf, mode);
+    const bool is_deleted = aof.is_own && unlink(conf->appendfilename) == 0 && sync_dir();
+    const bool is_aof_outdated = aof.file.size > 0 && !is_deleted &&
+                                 (load == HOST_REDIS_LOAD_AOF ||
+                                  (aof.writer[0] == 0 &&
+                                   (is_ignored || (had_data && aof.is_known))));
+    record->aof = (struct host_redis_file){0};
+    record->ignores_aof = false;
+    if (is_inherited) record->inherited_aof = aof.file;
     if (is_inherited) record->inherited = dump.file;
     const bool is_old = is_readable ? had_data && dump.file.size > 0 &&
                                           dump.file.origin != HOST_REDIS_WRITTEN &&
@@ -171,7 +341,10 @@ bool host_redis_files_adopt(const struct redis_conf *conf, enum host_redis_load 
         record->files[1] = (struct host_redis_file){0};
     }
     record->is_current = false;
-    return unlock(lock, host_redis_record_write(conf->dbfilename, record));
+    if (is_aof_outdated && !set_aof_aside(conf, record, &aof)) return unlock(lock, false);
+    if (conf->appendonly) guard(conf, mode);
+    /* If the first write has succeeded, the record is safe, and the start must not fail any more. */
+    return unlock(lock, host_redis_record_write(conf->dbfilename, record) || is_aof_outdated);
 }
 
 /* ---- saving --------------------------------------------------------------------------------------------- */
@@ -234,12 +407,15 @@ bool host_redis_files_publish(const struct redis_conf *conf, mode_t mode)
     /* Whatever a crash leaves in place is older than the data. That matters if the start could write no record. */
     if (is_foreign(&dump)) dump.file.origin = HOST_REDIS_IGNORED;
     if (dump.file.size > 0) dump.record.files[0] = dump.file;
-    if (!dump.record.exists) dump.record.ignores_aof = has_aof(conf);
+    if (!dump.record.exists) dump.record.inherited_aof = host_redis_aof_identify(conf);
     dump.record.files[1] = next;
     dump.record.is_current = false;
     if (!host_redis_record_write(conf->dbfilename, &dump.record) ||
         rename(path, conf->dbfilename) != 0 || !sync_dir())
         return unlock(lock, false);
+    /* The rename has changed its ctime. */
+    if (host_redis_record_identify(conf->dbfilename, &dump.file) && is_file(&dump.file, &next))
+        next.changed_ns = dump.file.changed_ns;
     dump.record.files[0] = next;
     dump.record.files[1] = (struct host_redis_file){0};
     return unlock(lock, host_redis_record_write(conf->dbfilename, &dump.record));
@@ -281,7 +457,8 @@ static bool leave_aof(const struct redis_conf *conf, struct host_redis_record *r
     const bool ok = host_tree_copy(conf->dbfilename, path) &&
                     host_redis_record_write(conf->dbfilename, record);
     if (ok) (void)chmod(path, mode); /* Some file systems have no permissions. */
-    if (ok && rename(path, conf->appendfilename) == 0) return sync_dir();
+    if (ok && rename(path, conf->appendfilename) == 0)
+        return sync_dir() && host_redis_aof_remove_guard(conf);
     const int code = errno;
     (void)unlink(path);
     errno = code;
@@ -296,7 +473,13 @@ bool host_redis_files_finish(const struct redis_conf *conf, mode_t mode)
     if (!is_known(&dump)) return unlock(lock, true);
     dump.record.files[0] = dump.file;
     dump.record.is_current = true;
-    if (conf->appendonly && conf->config->encryption_key_file[0] == 0 && !has_aof(conf))
+    host_redis_aof_release_guard();
+    const struct aof aof = inspect_aof(conf, &dump.record);
+    const bool is_free = (aof.file.size == 0 || aof.is_own) && aof.writer[0] == 0 &&
+                         !aof.guard.is_held && !host_redis_aof_is_in_use(conf);
+    if (is_free && conf->appendonly && conf->config->encryption_key_file[0] == 0)
         return unlock(lock, leave_aof(conf, &dump.record, mode));
+    if (is_free && !conf->appendonly && !host_redis_aof_remove_guard(conf))
+        return unlock(lock, false);
     return unlock(lock, host_redis_record_write(conf->dbfilename, &dump.record));
 }

@@ -131,37 +131,69 @@ static bool install(const char *path, const char *target, const char *reason)
            host_tree_sync(dirname(copy));
 }
 
+struct paths {
+    char target[CONFIG_PATH_MAX], built[CONFIG_PATH_MAX];
+};
+
+/* False: they are too long. */
+static bool find_paths(const struct redis_conf *conf, const struct host_redis_data *data,
+                       struct paths *paths)
+{
+    char target[CONFIG_PATH_MAX];
+    (void)snprintf(target, sizeof target, "%s", conf->config->data);
+    for (size_t size = strlen(target); size > 1 && target[size - 1] == '/';) target[--size] = 0;
+    memcpy(paths->target, target, sizeof target);
+    /* Every start deletes what a crash has left in an instance's temporary directory. */
+    return snprintf(paths->built, sizeof paths->built, "%s%s",
+                    data->is_open ? data->instance : target,
+                    data->is_open ? "/" HOST_REDIS_DATA_TEMPORARY : ".loading") <
+           (int)sizeof paths->built;
+}
+
+static const char *name_of(const struct redis_conf *conf, enum host_redis_load load)
+{
+    return load == HOST_REDIS_LOAD_RDB ? conf->dbfilename : "the append-only file";
+}
+
 enum err host_redis_load_run(struct host_options *options, const struct redis_conf *conf,
                              const struct host_redis_data *data, enum host_redis_load load,
                              char *message)
 {
-    char target[CONFIG_PATH_MAX], path[CONFIG_PATH_MAX];
+    struct paths paths;
     char reason[ERR_MESSAGE_SIZE];
     struct host_redis_loader loader = {.conf = conf, .load = load};
-    const char *name = load == HOST_REDIS_LOAD_RDB ? conf->dbfilename : "the append-only file";
-    (void)snprintf(target, sizeof target, "%s", conf->config->data);
-    for (size_t size = strlen(target); size > 1 && target[size - 1] == '/';) target[--size] = 0;
-    /* Every start deletes what a crash has left in an instance's temporary directory. */
-    if (snprintf(path, sizeof path, "%s%s", data->is_open ? data->instance : target,
-                 data->is_open ? "/" HOST_REDIS_DATA_TEMPORARY : ".loading") >= (int)sizeof path)
+    const char *name = name_of(conf, load);
+    if (!find_paths(conf, data, &paths))
         return err_say(ERR_INVALID, message,
                        "cannot load %.60s: the path of the data directory is too long", name);
 
     host_log_printf(1, "rdb_loaded", "loading %s", name);
-    bool ok = build(options, &loader, path, reason);
-    if (ok && !data->is_temporary) {
-        (void)snprintf(reason, sizeof reason, "%s was loaded in its place", name);
-        ok = install(path, target, reason);
-        if (!ok)
-            (void)err_say(ERR_IO, reason, "cannot replace %.200s: %s", target, strerror(errno));
-    }
-    if (ok) {
-        host_log_printf(1, "rdb_loaded", "DB loaded from disk: %s", name);
-        return OK;
-    }
-    (void)host_tree_remove(path); /* The next start tries again. */
+    if (build(options, &loader, paths.built, reason)) return OK;
+    host_redis_load_discard(conf, data);
     return err_say(ERR_INVALID, message,
                    "cannot load %.60s, and no data was changed: %.300s; to start without it, move "
                    "it away or give --ignore-redis-files yes",
                    name, reason);
+}
+
+enum err host_redis_load_install(const struct redis_conf *conf, const struct host_redis_data *data,
+                                 enum host_redis_load load, char *message)
+{
+    struct paths paths;
+    char reason[ERR_MESSAGE_SIZE];
+    const char *name = name_of(conf, load);
+    CHECK(find_paths(conf, data, &paths));
+    (void)snprintf(reason, sizeof reason, "%s was loaded in its place", name);
+    if (!data->is_temporary && !install(paths.built, paths.target, reason))
+        return err_say(ERR_IO, message, "cannot load %.60s: cannot replace %.200s: %s", name,
+                       paths.target, strerror(errno));
+    host_log_printf(1, "rdb_loaded", "DB loaded from disk: %s", name);
+    return OK;
+}
+
+void host_redis_load_discard(const struct redis_conf *conf, const struct host_redis_data *data)
+{
+    struct paths paths;
+    /* The next load tries again. */
+    if (find_paths(conf, data, &paths)) (void)host_tree_remove(paths.built);
 }

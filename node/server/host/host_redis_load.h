@@ -23,11 +23,15 @@ struct host_redis_loader {
     int report; /* A pipe to the server, for the reason of a failure. */
 };
 
-/* Replaces the data of @data. Call while the process has no other thread than that of host_signal.h. In the child
- * process, @options has the loader. Errors have a @message. */
+/* Builds the directory that is to replace the data of @data. Call while the process has no other thread than that of
+ * host_signal.h. In the child process, @options has the loader. Errors have a @message. */
 enum err host_redis_load_run(struct host_options *options, const struct redis_conf *conf,
                              const struct host_redis_data *data, enum host_redis_load load,
                              char *message);
+/* Then either replaces the data, or deletes that directory. */
+enum err host_redis_load_install(const struct redis_conf *conf, const struct host_redis_data *data,
+                                 enum host_redis_load load, char *message);
+void host_redis_load_discard(const struct redis_conf *conf, const struct host_redis_data *data);
 /* In the child process, after each core_turn(). Returns true when the node is to stop. */
 bool host_redis_load_turn(struct host_redis_loader *loader, struct host_net *net);
 /* Also there: ends the process, and passes the reason to the server. */

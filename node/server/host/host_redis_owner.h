@@ -6,11 +6,12 @@
 #ifndef KV_SERVER_HOST_HOST_REDIS_OWNER_H
 #define KV_SERVER_HOST_HOST_REDIS_OWNER_H
 
-#include "node/config/config.h"
+#include "node/config/redis_conf.h"
 
 /* If this process is root and the data in the working directory has another owner, it becomes that user. Files that
- * root created there would prevent the owner's next start. Errors have a @message. */
-enum err host_redis_owner_adopt(const struct config *config, char *message);
+ * root created there would prevent the owner's next start. Without data, the same goes for the owner of `dir`,
+ * unless the configuration needs root. Errors have a @message. */
+enum err host_redis_owner_adopt(const struct redis_conf *conf, char *message);
 /* Closes the data directory @path to other users. If that fails, opening it reports the problem. */
 void host_redis_owner_restrict(const char *path);
 

@@ -1,5 +1,6 @@
 #include "node/server/host/host_redis_record.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stddef.h>
@@ -16,7 +17,7 @@
 #define CHECKSUM_MAGIC "REDIS0005" /* Earlier versions have no checksum. */
 #define NS_PER_S 1000000000u
 /* The stored form: the fields of the struct as u64, and their hash. */
-#define FIELD_COUNT 18u
+#define FIELD_COUNT 45u
 #define STORED_SIZE ((FIELD_COUNT + 1) * 8u)
 
 STATIC_CHECK(offsetof(struct host_redis_record, exists) == FIELD_COUNT * 8, "all are u64");
@@ -24,6 +25,30 @@ STATIC_CHECK(offsetof(struct host_redis_record, exists) == FIELD_COUNT * 8, "all
 static uint64_t modified_ns_of(const struct stat *status)
 {
     return (uint64_t)status->st_mtim.tv_sec * NS_PER_S + (uint64_t)status->st_mtim.tv_nsec;
+}
+
+static uint64_t changed_ns_of(const struct stat *status)
+{
+    return (uint64_t)status->st_ctim.tv_sec * NS_PER_S + (uint64_t)status->st_ctim.tv_nsec;
+}
+
+/* 0: it is missing. */
+static uint64_t witness_of(const char *path)
+{
+    struct stat status;
+    if (stat(path, &status) != 0) return 0;
+    const uint64_t fields[] = {status.st_ino, changed_ns_of(&status)};
+    return hash64(fields, sizeof fields) | 1;
+}
+
+/* It is new for each record, so that a tool that copies only changed files replaces both. */
+static uint64_t renew_witness(const char *path)
+{
+    (void)unlink(path);
+    const int handle = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (handle < 0) return 0;
+    (void)close(handle);
+    return witness_of(path);
 }
 
 /* The checksum at the end stands for the middle of a large file. A file without one is read in full. */
@@ -56,6 +81,11 @@ bool host_redis_record_identify(const char *path, struct host_redis_file *file)
     if (ok && S_ISREG(status.st_mode)) {
         file->size = (uint64_t)status.st_size;
         file->modified_ns = modified_ns_of(&status);
+        file->inode = status.st_ino;
+        file->changed_ns = changed_ns_of(&status);
+        const uint64_t attributes[] = {status.st_uid, status.st_gid, status.st_mode,
+                                       status.st_nlink};
+        file->attributes = hash64(attributes, sizeof attributes);
         ok = hash_content(handle, file);
     }
     (void)close(handle);
@@ -87,6 +117,39 @@ void host_redis_record_read(const char *dbfilename, struct host_redis_record *re
     for (size_t i = 0; i < FIELD_COUNT; i++) fields[i] = get_u64(bytes + 8 * i);
     memcpy(record, fields, sizeof fields);
     record->is_copied = modified_ns_of(&status) != record->files[0].modified_ns;
+    record->is_untouched = record->witness != 0 &&
+                           record->witness == witness_of(path_of(path, dbfilename, "witness"));
+}
+
+bool host_redis_record_find_writer(const struct host_redis_file *aof,
+                                   char dbfilename[REDIS_CONF_NAME_SIZE])
+{
+    bool is_found = false;
+    DIR *root = aof->size > 0 ? opendir(HOST_REDIS_DATA_ROOT) : NULL;
+    if (root == NULL) return false;
+    for (const struct dirent *entry; !is_found && (entry = readdir(root)) != NULL;) {
+        struct host_redis_record record;
+        const char *end = strrchr(entry->d_name, '@');
+        if (end == NULL || strcmp(end, HOST_REDIS_RECORD_SUFFIX) != 0 ||
+            end - entry->d_name >= (ptrdiff_t)REDIS_CONF_NAME_SIZE)
+            continue;
+        char name[REDIS_CONF_NAME_SIZE] = "";
+        memcpy(name, entry->d_name, (size_t)(end - entry->d_name));
+        host_redis_record_read(name, &record);
+        is_found = host_redis_record_is_same(&record.aof, aof);
+        if (is_found) memcpy(dbfilename, name, sizeof name);
+    }
+    (void)closedir(root);
+    return is_found;
+}
+
+bool host_redis_record_is_rewritten(const struct host_redis_record *record,
+                                    const struct host_redis_file *file, uint64_t since_ns)
+{
+    const struct host_redis_file *known = &record->files[0];
+    return record->is_untouched && file->origin != HOST_REDIS_IGNORED &&
+           record->files[1].size == 0 && known->attributes == file->attributes &&
+           known->changed_ns != file->changed_ns && file->changed_ns >= since_ns;
 }
 
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
@@ -96,8 +159,10 @@ enum host_redis_origin host_redis_record_origin(const struct host_redis_record *
     for (uint32_t i = 2; i-- > 0;) {
         const struct host_redis_file *known = &record->files[i];
         if (!host_redis_record_is_same(known, file)) continue;
-        const bool is_put_back = i == 0 && !record->is_copied &&
-                                 known->modified_ns != file->modified_ns;
+        const bool is_touched = !record->is_copied && known->modified_ns != file->modified_ns;
+        const bool is_replaced = record->is_untouched && !record->is_current &&
+                                 known->inode != file->inode;
+        const bool is_put_back = i == 0 && (is_touched || is_replaced);
         if (!is_put_back || known->origin == HOST_REDIS_IGNORED)
             return (enum host_redis_origin)known->origin;
     }
@@ -110,15 +175,17 @@ bool host_redis_record_write(const char *dbfilename, const struct host_redis_rec
     char folder[CONFIG_PATH_MAX], next[CONFIG_PATH_MAX], path[CONFIG_PATH_MAX];
     uint8_t bytes[STORED_SIZE];
     uint64_t fields[FIELD_COUNT];
-    memcpy(fields, record, sizeof fields);
-    for (size_t i = 0; i < FIELD_COUNT; i++) put_u64(bytes + 8 * i, fields[i]);
-    put_u64(bytes + sizeof fields, hash64(bytes, sizeof fields));
     const struct timespec modified = {.tv_sec = (time_t)(record->files[0].modified_ns / NS_PER_S),
                                       .tv_nsec = (long)(record->files[0].modified_ns % NS_PER_S)};
 
     if (mkdir(path_of(folder, dbfilename, ""), 0700) == 0 ? !host_tree_sync(HOST_REDIS_DATA_ROOT)
                                                           : errno != EEXIST)
         return false;
+    struct host_redis_record stored = *record;
+    stored.witness = renew_witness(path_of(path, dbfilename, "witness"));
+    memcpy(fields, &stored, sizeof fields);
+    for (size_t i = 0; i < FIELD_COUNT; i++) put_u64(bytes + 8 * i, fields[i]);
+    put_u64(bytes + sizeof fields, hash64(bytes, sizeof fields));
     const int handle = open(path_of(next, dbfilename, "next"),
                             O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (handle < 0) return false;

@@ -6,12 +6,16 @@
  * file, and that file is never loaded over it.
  *
  * A user may also put the known file back, to undo later writes. That changes the file's modification time, but not
- * that of the record, which is set to the same. A copy of the volume changes both or neither. */
+ * that of the record, which is set to the same. A copy of the volume changes both or neither. `mv` and `cp -p` change
+ * only the file's inode or its ctime. Those count while the empty file `witness` beside the record still has its own,
+ * which it loses to a copy of the volume or to `chown -R`. */
 #ifndef KV_SERVER_HOST_HOST_REDIS_RECORD_H
 #define KV_SERVER_HOST_HOST_REDIS_RECORD_H
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "node/config/redis_conf.h"
 
 #define HOST_REDIS_RECORD_SUFFIX "@dump"
 
@@ -27,18 +31,23 @@ struct host_redis_file {
     uint64_t hash;
     uint64_t modified_ns;
     uint64_t origin; /* enum host_redis_origin */
+    uint64_t inode, changed_ns;
+    uint64_t attributes; /* A hash of the owner, the permissions and the number of links. */
 };
 
 struct host_redis_record {
     /* The second is set while a save replaces the file, so that both versions are known after a crash. */
     struct host_redis_file files[2];
-    struct host_redis_file
-        aof; /* The copy of the RDB file that a stop has left as the append-only file. */
-    struct host_redis_file inherited; /* The RDB file that was beside the data of release 0.5. */
+    /* The copy of the RDB file that the last stop has left as the append-only file. The next start clears it. */
+    struct host_redis_file aof;
+    struct host_redis_file last_aof; /* The last append-only file that was loaded or ignored. */
+    /* The files that were beside the data of release 0.5. */
+    struct host_redis_file inherited, inherited_aof;
     uint64_t is_current;  /* The server has stopped cleanly, and the file has all its writes. */
-    uint64_t ignores_aof; /* An outdated append-only file could not be moved. */
+    uint64_t ignores_aof; /* last_aof has not been moved yet. */
+    uint64_t witness;     /* A hash of its inode and ctime. */
     /* Not stored. */
-    bool exists, is_copied;
+    bool exists, is_copied, is_untouched;
 };
 
 static inline bool host_redis_record_is_same(const struct host_redis_file *a,
@@ -53,6 +62,12 @@ bool host_redis_record_identify(const char *path, struct host_redis_file *file);
 void host_redis_record_read(const char *dbfilename, struct host_redis_record *record);
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
                                                 const struct host_redis_file *file);
+/* Whether the known @file was overwritten with itself after @since_ns, as by `cp -p`. */
+bool host_redis_record_is_rewritten(const struct host_redis_record *record,
+                                    const struct host_redis_file *file, uint64_t since_ns);
+/* Finds the record of the dbfilename whose stop has left @aof. */
+bool host_redis_record_find_writer(const struct host_redis_file *aof,
+                                   char dbfilename[REDIS_CONF_NAME_SIZE]);
 /* Replaces the record atomically and durably. The caller holds host_redis_data_lock(). */
 bool host_redis_record_write(const char *dbfilename, const struct host_redis_record *record);
 

@@ -74,6 +74,14 @@ static void retire(void *context)
                     save->conf->dbfilename, strerror(errno));
 }
 
+static void supersede_aof(void *context)
+{
+    const struct host_redis_save *save = context;
+    if (host_redis_files_supersede_aof(save->conf, save->was_appendonly, save->file_mode)) return;
+    host_log_printf(2, "rdb_failed", "the append-only file is outdated, and cannot be moved: %s",
+                    strerror(errno));
+}
+
 /* ---- one save ------------------------------------------------------------------------------------------- */
 
 static void on_finished(void *context)
@@ -172,12 +180,28 @@ static void check_save_points(struct host_redis_save *save)
     }
 }
 
+/* Redis rewrites its append-only file on request, and when appendonly is turned on. */
+static void check_rewrite(struct host_redis_save *save)
+{
+    const bool is_turned_on = save->conf->appendonly && !save->was_appendonly;
+    save->was_appendonly = save->conf->appendonly;
+    if (save->saves.is_rewrite_requested)
+        host_log_printf(2, "redis_data",
+                        "BGREWRITEAOF compacts the data, and writes no append-only file: for a "
+                        "backup, run BGSAVE and copy %s",
+                        save->conf->dbfilename);
+    if (is_turned_on || save->saves.is_rewrite_requested) finish(save, supersede_aof);
+    save->saves.is_rewrite_requested = false;
+}
+
 void host_redis_save_turn(struct host_redis_save *save)
 {
     const struct saves *saves = &save->saves;
     /* CONFIG SET may have asked for persistence, and made the data permanent. */
     if (!redis_conf_is_temporary(save->conf)) save->is_temporary = false;
     if (save->stage == HOST_REDIS_SAVE_FINISHED) end(save);
+    if (save->stage == HOST_REDIS_SAVE_IDLE && save->net->core->stage == CORE_RUNNING)
+        check_rewrite(save);
     if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested == SAVES_NONE)
         check_save_points(save);
     if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested != SAVES_NONE &&
@@ -197,10 +221,14 @@ void host_redis_save_turn(struct host_redis_save *save)
 
 /* ---- stopping ------------------------------------------------------------------------------------------- */
 
+bool host_redis_save_has_stop_failed(const struct host_redis_save *save)
+{
+    return save->stop_count > 0 && save->saves.error[0] != 0;
+}
+
 static bool needs_last_save(const struct host_redis_save *save, enum net_shutdown how)
 {
-    const bool has_failed = save->stop_count > 0 && save->saves.error[0] != 0;
-    if (has_failed || save->stop_count == STOP_SAVES_MAX) return false;
+    if (host_redis_save_has_stop_failed(save) || save->stop_count == STOP_SAVES_MAX) return false;
     if (how != NET_SHUTDOWN_SAVE && (save->is_temporary || is_encrypted(save))) return false;
     const enum host_redis_dump dump = host_redis_files_find(save->conf);
     if (dump == HOST_REDIS_DUMP_KNOWN) return change_count(save) > 0;

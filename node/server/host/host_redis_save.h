@@ -35,6 +35,7 @@ struct host_redis_save {
     uint64_t effect_count;        /* Of the shard, when it began. */
     uint64_t attempt_ms;          /* When the last save ended, or the node started. */
     uint64_t check_ms;            /* The next look at the save points. */
+    bool was_appendonly;          /* At the last turn. */
     uint32_t stop_count;          /* Saves that the stop has requested. */
 };
 
@@ -44,5 +45,6 @@ void host_redis_save_turn(struct host_redis_save *save);
 bool host_redis_save_before_stop(struct host_redis_save *save, enum net_shutdown how);
 /* Before the core is destroyed. Returns whether the file has all writes. */
 bool host_redis_save_close(struct host_redis_save *save);
+bool host_redis_save_has_stop_failed(const struct host_redis_save *save);
 
 #endif
