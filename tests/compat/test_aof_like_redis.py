@@ -4,6 +4,7 @@
 import contextlib
 import os
 import random
+import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
@@ -70,6 +71,7 @@ class Files(FilesCase):
                     server = self.start("--appendonly", appendonly)
                     loaded = state(server.port)
                     server.kill()
+                    shutil.rmtree(self.dir / "flashkv-data")  # The append-only file would not replace it.
                     for key in expected.keys() | loaded.keys():
                         self.assertEqual(loaded.get(key), expected.get(key), (appendonly, key))
 
