@@ -100,7 +100,7 @@ class RedisCli(unittest.TestCase):
                 if node is leader:
                     self.assertEqual("master", info["role"])
                     self.assertEqual("2", info["connected_slaves"])
-                    ports = {re.fullmatch(r"ip=127\.0\.0\.1,port=(\d+),state=online,offset=\d+", info[name])[1]
+                    ports = {re.fullmatch(r"ip=127\.0\.0\.1,port=(\d+),state=online,offset=\d+,lag=\d+", info[name])[1]
                              for name in ("slave0", "slave1")}
                     self.assertEqual({str(other.client_port) for other in cluster.followers()}, ports)
 
