@@ -22,9 +22,9 @@ REPLACED = {
     "KV.RECEIPTNOTE 1": "KV.RECEIPTNOTE 2", "KV.NEWER k 1": "KV.NEWER k 2", "acl setuser k": "acl setuser app",
     "KV.HISTORY b": "KV.HISTORY b COUNT 5",
 }
-# Their numbers are times, sizes, revisions, tokens or ids.
+# Their numbers are times, sizes, revisions, tokens, ids, or the followers that have replied so far.
 VARYING_NUMBERS = """expiretime pexpiretime hexpiretime hpexpiretime kv.get kv.history kv.lock kv.range memory|usage
-    xinfo|stream ft.cursor|read ft.hybrid ft.info hello""".split()
+    xinfo|stream ft.cursor|read ft.hybrid ft.info hello wait waitaof""".split()
 # They describe the node or the connection, or return a position, which is a token in a split database.
 OWN_STATE = """acl|genpass client|id client|info client|list cluster|myid kv.backup kv.check kv.databases kv.disk kv.doctor
     kv.index kv.overview kv.shard|list kv.slowlog kv.status kv.watch latency|histogram latency|latest latency|reset
@@ -169,6 +169,7 @@ class Recorder(command_driver.Target):
         """Returns the answers."""
         others = [line.strip().removeprefix("?") for line in f"{every_command.OTHERS} | {TRANSACTIONS}".split("|")]
         with harness.Client(self.port, PATIENCE) as self.client:
+            self.exchange(self.client, ["CLUSTER", "SLOTS"])  # As a Cluster client does after slots have moved.
             for dataset in command_cases.DATASETS:
                 self.run_dataset(dataset)
             self.send([["FLUSHALL"]])
