@@ -302,4 +302,11 @@ MUTANTS = [
         "query->assembly.revision > read_at",
         ["test_packing a_history_keeps"],
     ),
+    (
+        "scripts: a transaction that loads one releases its read locks early",
+        "node/transactions/scripting/eval_script.c",
+        "if (used->which == SCRIPTS_LOADED) return true;",
+        "",
+        ["scenarios twopc_contention.a_transaction_that_loads_a_script"],
+    ),
 ]

@@ -273,6 +273,9 @@ static void run_job(struct eval *job)
                            has_parts ? job->command->function : planner_run_command))
         return;
     eval_script_check_size(state);
+    /* Without a write, the participants would release their read locks before the scripts change. */
+    if (state->planner != NULL && eval_script_changes_at_commit(state))
+        state->write_set.whole.wrote = true;
     if (state->planner != NULL) planner_prepare(state->planner);
     while (!write_set_may_commit(&state->write_set) ||
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))

@@ -477,3 +477,21 @@ TEST(twopc_contention, replica_that_moves_away_returns_the_write_behind_a_slow_o
     sim_crash(sim, 0, false); /* The shard map still has the replica. */
     scenario_end(sim);
 }
+
+TEST(twopc_contention, a_transaction_that_loads_a_script_keeps_its_read_locks_until_it_commits)
+{
+    struct sim *sim = begin(57);
+    struct sim_session *loader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, PARTICIPANT);
+    for (uint32_t node = 0; node < SHARD_COUNT; node++)
+        sim_core(sim, BYSTANDER, node)->disk.stalled_until = sim->now + 200 * SIM_MS;
+    sim_session_send(loader, "MULTI\r\nGET p\r\nSCRIPT LOAD return\r\nDEL missing{b}\r\nEXEC");
+    sim_run_for(sim, 50);
+    sim_session_send(writer, "SET p 1");
+    EXPECT_TEXT(sim_session_receive(writer, PROMPT_MS), "");
+
+    for (uint32_t i = 0; i < 4; i++) EXPECT_EQ(receive(loader)[0], '+');
+    EXPECT_TRUE(starts_with(receive(loader), "*3\r\n" ONE(0) "$40\r\n"));
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    scenario_end(sim);
+}

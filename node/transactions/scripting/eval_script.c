@@ -503,6 +503,15 @@ bool eval_script_exists(struct eval *eval, const char *sha)
     return scripts_find(eval, sha).exists;
 }
 
+bool eval_script_changes_at_commit(const struct eval_job *state)
+{
+    const struct used_script *used = NULL;
+    for (uint64_t at = 0; (used = used_at(state->scripts, at)) != NULL; at++) {
+        if (used->which == SCRIPTS_LOADED) return true;
+    }
+    return state->flushes_scripts;
+}
+
 void eval_script_store_all(struct eval_job *state)
 {
     const struct used_script *used = NULL;

@@ -41,6 +41,8 @@ void eval_script_open_job(struct eval_job *state);
 void eval_script_load_at_commit(struct eval *eval);
 /* True if a function that the job has called was replaced or deleted since. */
 bool eval_script_is_replaced(struct eval_job *state);
+/* True if the job has executed SCRIPT LOAD or SCRIPT FLUSH. */
+bool eval_script_changes_at_commit(const struct eval_job *state);
 void eval_script_store_all(struct eval_job *state);
 void eval_script_close_job(struct eval_job *state, bool is_final);
 
