@@ -309,4 +309,11 @@ MUTANTS = [
         "",
         ["scenarios twopc_contention.a_transaction_that_loads_a_script"],
     ),
+    (
+        "pubsub: a script's reply precedes its queued message",
+        "node/engine/run/shard_run.c",
+        "if (shard->outbox.batch > batches->retired_number) wait.batch = shard->outbox.batch;",
+        "",
+        ["test_script_order"],
+    ),
 ]

@@ -13,6 +13,9 @@ void outbox_encode(struct buf *messages, const struct outbox_message *message)
 
 void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round)
 {
+    const bool is_first = outbox->start == outbox->sealed;
+    if (is_first || batch > outbox->batch) outbox->batch = batch;
+    if (is_first || round > outbox->round) outbox->round = round;
     while (outbox->sealed < outbox->bytes.size) {
         uint8_t *at = outbox->bytes.data + outbox->sealed;
         put_u64(at, batch);

@@ -549,6 +549,9 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (needs_round) wait.read = shard->read_awaited = replica_read_request(shard->replica);
     if (shard->outbox.sealed < shard->outbox.bytes.size) {
         outbox_seal(&shard->outbox, wait.batch, wait.read);
+        /* An earlier reply would let the client's next PUBLISH overtake these messages. */
+        if (shard->outbox.batch > batches->retired_number) wait.batch = shard->outbox.batch;
+        wait.read = shard->outbox.round;
         /* See node/pubsub/pubsub_order.h. */
         wait.publishes = shard->is_sharded || session_is_proxy(session);
         if (wait.publishes) {
