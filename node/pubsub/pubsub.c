@@ -322,20 +322,15 @@ void pubsub_drop_all(struct core *core, struct push *push)
 
 /* ---- what there is ------------------------------------------------------------------------------------------- */
 
-static bool counts_only_local(const struct core *core, const struct session *session)
-{
-    if (session == NULL && core->shard->id != 0)
-        CHECK(core->pubsub->mirror.state == PUBSUB_MIRROR_COMPLETE);
-    return session != NULL && session->mode == CLIENT_MODE_CLUSTER;
-}
-
 static uint64_t count_for(const struct core *core, const struct session *session,
                           const struct channel *channel)
 {
-    const bool is_local = counts_only_local(core, session);
+    const struct pubsub *pubsub = core->pubsub;
     if (channel == NULL) return 0;
-    if (is_local) return channel->count;
-    return channel->count + pubsub_sync_count(core->pubsub, channel);
+    if (session->mode != CLIENT_MODE_CLUSTER)
+        return channel->count + pubsub_sync_count(pubsub, channel);
+    if (core->shard->id == 0) return channel->count;
+    return pubsub_sync_count_at(pubsub, channel, PUBSUB_MIRROR_LOCAL);
 }
 
 uint64_t pubsub_listeners(const struct core *core, const struct session *session, struct slice name,
@@ -363,7 +358,7 @@ uint64_t pubsub_pattern_count(const struct core *core, const struct session *ses
 {
     const struct pubsub *pubsub = core->pubsub;
     uint64_t count = 0;
-    if (counts_only_local(core, session) || pubsub->live_places == 0)
+    if (core->shard->id == 0 && (session->mode == CLIENT_MODE_CLUSTER || pubsub->live_places == 0))
         return pubsub->counts[PUBSUB_PATTERN];
     LIST_EACH(const struct channel, pattern, &pubsub->all[PUBSUB_PATTERN], of_kind) {
         if (count_for(core, session, pattern) > 0) count++;
@@ -371,16 +366,15 @@ uint64_t pubsub_pattern_count(const struct core *core, const struct session *ses
     return count;
 }
 
-bool pubsub_list(const struct core *core, const struct session *session, const struct user *user,
-                 enum pubsub_kind kind, const struct slice *pattern, uint64_t *count,
-                 struct buf *out)
+bool pubsub_list(const struct core *core, const struct session *session, enum pubsub_kind kind,
+                 const struct slice *pattern, uint64_t *count, struct buf *out)
 {
     uint64_t steps = 0;
     *count = 0;
     LIST_EACH(const struct channel, channel, &core->pubsub->all[kind], of_kind) {
         if (steps > LIST_STEPS_MAX) return false;
         if (count_for(core, session, channel) == 0) continue;
-        if (!user_sees_channel(user, channel->name, false)) continue;
+        if (!user_sees_channel(session->user, channel->name, false)) continue;
         if (pattern != NULL && !glob_match_counting(*pattern, channel->name, &steps)) continue;
         resp_put_bulk(out, channel->name);
         *count += 1;

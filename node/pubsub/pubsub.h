@@ -138,7 +138,7 @@ void pubsub_turn(struct core *core);
 void pubsub_work(struct core *core);
 
 /* The following count the subscribers of all nodes, or only local ones if @session is on the Cluster port.
- * For a script, which may run on any node, @session is NULL, and pubsub_mirror_await() must have returned true. */
+ * Outside core 0, pubsub_mirror_await() must have returned true. */
 
 /* How many would get @message now. Patterns are skipped once @steps of matching reaches @steps_max. */
 uint64_t pubsub_receivers(const struct core *core, const struct session *session,
@@ -149,10 +149,9 @@ uint64_t pubsub_listeners(const struct core *core, const struct session *session
                           enum pubsub_kind kind);
 /* Distinct patterns. */
 uint64_t pubsub_pattern_count(const struct core *core, const struct session *session);
-/* The @count channels that match and that @user may see, in no order, as bulk strings; NULL: all. False: to compare
+/* The @count channels that match and that the user may see, in no order, as bulk strings; NULL: all. False: to compare
  * them with this pattern would take too long. */
-bool pubsub_list(const struct core *core, const struct session *session, const struct user *user,
-                 enum pubsub_kind kind, const struct slice *pattern, uint64_t *count,
-                 struct buf *out);
+bool pubsub_list(const struct core *core, const struct session *session, enum pubsub_kind kind,
+                 const struct slice *pattern, uint64_t *count, struct buf *out);
 
 #endif

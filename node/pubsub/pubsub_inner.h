@@ -119,7 +119,9 @@ void pubsub_sync_set_count(struct pubsub *pubsub, uint32_t place, struct slice n
 /* Voids all counts of the peer at @place. */
 void pubsub_sync_forget(struct pubsub *pubsub, uint32_t place);
 void pubsub_sync_clear_void(const struct pubsub *pubsub, struct channel *channel);
-/* Subscribers on the other nodes. */
+/* Subscribers on the peer at @place, and on all other nodes. */
+uint32_t pubsub_sync_count_at(const struct pubsub *pubsub, const struct channel *channel,
+                              uint32_t place);
 uint64_t pubsub_sync_count(const struct pubsub *pubsub, const struct channel *channel);
 
 /* ---- pubsub_mirror.c ---- */

@@ -48,8 +48,9 @@ static void send_local(struct core *core, uint8_t shard, struct slice body)
 
 static void put_count(const struct pubsub *pubsub, const struct channel *channel, struct buf *out)
 {
-    const uint64_t count = channel->count + pubsub_sync_count(pubsub, channel);
+    const uint64_t count = pubsub_sync_count(pubsub, channel);
     buf_u8(out, (uint8_t)channel->kind);
+    buf_u32(out, channel->count);
     buf_u32(out, count < UINT32_MAX ? (uint32_t)count : UINT32_MAX);
     buf_sized(out, channel->name);
 }
@@ -263,8 +264,9 @@ bool pubsub_mirror_await(struct core *core)
 static void discard(struct pubsub *pubsub, enum pubsub_mirror_state state)
 {
     pubsub->mirror.state = state;
-    pubsub->live_places = 1;
-    pubsub_sync_forget(pubsub, 0);
+    pubsub->live_places = 1u << PUBSUB_MIRROR_LOCAL | 1u << PUBSUB_MIRROR_REMOTE;
+    pubsub_sync_forget(pubsub, PUBSUB_MIRROR_LOCAL);
+    pubsub_sync_forget(pubsub, PUBSUB_MIRROR_REMOTE);
     if (state == PUBSUB_MIRROR_NONE) pubsub->mirror.follow_ms = 0;
 }
 
@@ -282,10 +284,12 @@ static void receive_counts(struct core *core, struct reader *reader)
         discard(pubsub, PUBSUB_MIRROR_LOADING);
     while (mirror->state != PUBSUB_MIRROR_NONE && reader->at != reader->end) {
         const enum pubsub_kind kind = reader_u8(reader);
-        const uint32_t count = reader_u32(reader);
+        const uint32_t local_count = reader_u32(reader);
+        const uint32_t remote_count = reader_u32(reader);
         const struct slice name = reader_sized(reader);
         CHECK(!reader->bad);
-        pubsub_sync_set_count(pubsub, 0, name, kind, count);
+        pubsub_sync_set_count(pubsub, PUBSUB_MIRROR_LOCAL, name, kind, local_count);
+        pubsub_sync_set_count(pubsub, PUBSUB_MIRROR_REMOTE, name, kind, remote_count);
     }
     if ((flags & COUNTS_COMPLETE) != 0 && mirror->state == PUBSUB_MIRROR_LOADING)
         mirror->state = PUBSUB_MIRROR_COMPLETE;

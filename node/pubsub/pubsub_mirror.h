@@ -8,7 +8,8 @@
  * These BUS_PUBSUB messages never leave the node:
  *
  *   7 FOLLOW   u8 1: the core has a mirror already. It is repeated, because a core under repair drops messages.
- *   8 COUNTS   u64 round, u8 flags (1 begin, 2 complete, 4 end), {u8 kind, u32 subscribers of all nodes, sized name}...
+ *   8 COUNTS   u64 round, u8 flags (1 begin, 2 complete, 4 end), {u8 kind, u32 local subscribers,
+ *              u32 subscribers on other nodes, sized name}...
  *   9 COUNTED  u64 round, u8 1: the core still wants its mirror */
 #ifndef KV_PUBSUB_PUBSUB_MIRROR_H
 #define KV_PUBSUB_PUBSUB_MIRROR_H
@@ -20,7 +21,10 @@ struct core;
 
 enum pubsub_mirror_state { PUBSUB_MIRROR_NONE, PUBSUB_MIRROR_LOADING, PUBSUB_MIRROR_COMPLETE };
 
-/* In the cores other than core 0. The counts are in their channels, as those of the peer at place 0. */
+/* A mirror's counts are in the channels of its core, as those of two peers at these places. */
+enum pubsub_mirror_place { PUBSUB_MIRROR_LOCAL, PUBSUB_MIRROR_REMOTE };
+
+/* In the cores other than core 0. */
 struct pubsub_mirror {
     enum pubsub_mirror_state state;
     uint64_t wanted_until_ms; /* 0: no script has asked recently. */

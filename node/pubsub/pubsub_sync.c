@@ -143,14 +143,18 @@ void pubsub_sync_clear_void(const struct pubsub *pubsub, struct channel *channel
     channel->epoch = pubsub->epoch;
 }
 
+uint32_t pubsub_sync_count_at(const struct pubsub *pubsub, const struct channel *channel,
+                              uint32_t place)
+{
+    const bool is_live = (pubsub->live_places >> place & 1) != 0;
+    return is_live && channel->epoch >= pubsub->receivers[place].epoch ? channel->remote[place] : 0;
+}
+
 uint64_t pubsub_sync_count(const struct pubsub *pubsub, const struct channel *channel)
 {
     uint64_t count = 0;
-    for (uint32_t place = 0; pubsub->live_places >> place != 0; place++) {
-        const bool is_live = (pubsub->live_places >> place & 1) != 0;
-        if (is_live && channel->epoch >= pubsub->receivers[place].epoch)
-            count += channel->remote[place];
-    }
+    for (uint32_t place = 0; pubsub->live_places >> place != 0; place++)
+        count += pubsub_sync_count_at(pubsub, channel, place);
     return count;
 }
 

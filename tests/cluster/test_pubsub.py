@@ -100,7 +100,7 @@ class PubSub(unittest.TestCase):
         shard = self.connect(self.nodes[1].cluster_client_port, "SSUBSCRIBE", "{s}")
         plain = self.connect(self.nodes[2].client_port, "SUBSCRIBE", "{s}")
         client = self.connect(self.nodes[0].cluster_client_port)
-        self.assertEqual(1, client.call("EVAL", "return redis.call('spublish', KEYS[1], 'one')", 1, "{s}"))
+        self.assertEqual(0, client.call("EVAL", "return redis.call('spublish', KEYS[1], 'one')", 1, "{s}"))
         commands = [("MULTI",), ("PUBLISH", "{s}", "two"), ("SPUBLISH", "{s}", "three"), ("EXEC",)]
         self.assertEqual([1, 1], self.everywhere()[0].pipeline(commands)[-1])
         self.expect([shard], b"smessage", b"{s}", b"one")

@@ -188,12 +188,6 @@ void cmd_publish_all(struct eval *eval)
     }
 }
 
-/* The session argument of the counting functions. */
-static const struct session *counting_for(const struct eval *eval)
-{
-    return eval->is_scripted ? NULL : eval->session;
-}
-
 void cmd_pubsub_channels(struct eval *eval)
 {
     struct buf list = {0};
@@ -207,8 +201,7 @@ void cmd_pubsub_channels(struct eval *eval)
                     "PUBSUB HELP.",
                     (int)sub.size, (const char *)sub.data);
     } else if (pattern == NULL || eval_pattern_fits(eval, *pattern)) {
-        if (pubsub_list(eval->core, counting_for(eval), eval->session->user, kind, pattern, &count,
-                        &list)) {
+        if (pubsub_list(eval->core, eval->session, kind, pattern, &count, &list)) {
             resp_put_array(eval->out, count);
             buf_append(eval->out, list.data, list.size);
         } else {
@@ -220,7 +213,7 @@ void cmd_pubsub_channels(struct eval *eval)
 
 void cmd_pubsub_numpat(struct eval *eval)
 {
-    resp_put_int(eval->out, (int64_t)pubsub_pattern_count(eval->core, counting_for(eval)));
+    resp_put_int(eval->out, (int64_t)pubsub_pattern_count(eval->core, eval->session));
 }
 
 void cmd_pubsub_numsub(struct eval *eval)
@@ -230,7 +223,7 @@ void cmd_pubsub_numsub(struct eval *eval)
     resp_put_array(eval->out, 2 * (eval->count - 2));
     for (uint32_t i = 2; i < eval->count; i++) {
         const bool is_seen = user_sees_channel(eval->session->user, eval->args[i], false);
-        const uint64_t listeners = is_seen ? pubsub_listeners(eval->core, counting_for(eval),
+        const uint64_t listeners = is_seen ? pubsub_listeners(eval->core, eval->session,
                                                               eval->args[i], kind)
                                            : 0;
         resp_put_bulk(eval->out, eval->args[i]);

@@ -166,8 +166,8 @@ static void publish(struct eval_script_run *run, struct eval *part)
     const uint64_t earlier_size = run->write_set != NULL ? eval_job_of(part)->messages.size : 0;
     if (earlier_size + run->messages.size > output_limit_max(part->core))
         run->refusal = "TOOBIG the messages of the script exceed max-output: nothing was changed";
-    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, NULL, &message, COUNT_STEPS_MAX,
-                                                      &run->steps));
+    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->session, &message,
+                                                      COUNT_STEPS_MAX, &run->steps));
     /* call() charges more work afterwards and checks the result. */
     (void)work(run, (run->steps - steps) / WORK_STEPS_PER_UNIT);
 }
