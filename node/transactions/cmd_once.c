@@ -38,6 +38,7 @@
 
 #define RECORD_COMMAND "\r\nonce-record"
 #define RECORD_PREFIX RESERVED_PREFIX "once:"
+#define SLOT_0_KEY "{06S}" /* Stands for the first key of a command that has none. */
 #define ONCE_FORM 1u
 #define ONCE_WINDOW 8u
 #define ONCE_USER_SIZE 12u /* of the hash of its name: a flush has to carry all these keys */
@@ -393,7 +394,7 @@ static void run(struct eval *eval, struct slice foreign_key, struct slice key, s
     eval_job_buf_close(eval, reply);
 }
 
-/* Returns the key by which the router sends this KV.ONCE on its own. It may be empty. */
+/* Returns a key of the slot to which the router sends this KV.ONCE on its own. */
 static struct slice first_key_of(const struct eval *eval)
 {
     struct within within;
@@ -405,7 +406,7 @@ static struct slice first_key_of(const struct eval *eval)
         key = getkeys_first(command, part.args, part.count);
     if (within.keys.size > 0) key = ((const struct getkeys_key *)(void *)within.keys.data)->key;
     within_close(&within);
-    return key;
+    return key.size > 0 ? key : slice_text(SLOT_0_KEY);
 }
 
 /* Returns the command's first key if another shard than its transaction's coordinator must keep the record. */
@@ -425,7 +426,7 @@ static struct slice foreign_key_of(const struct eval *eval)
 static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
 {
     const struct command *command = command_find(inner[0]);
-    const bool looks_within = command->kind == COMMAND_KV_TXN && eval->whole != NULL &&
+    const bool looks_within = eval->whole != NULL &&
                               cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE);
     const struct slice key = looks_within ? first_key_of(eval)
                                           : getkeys_first(command, inner, eval->count - 3);

@@ -74,13 +74,17 @@ class Counts(Case):
         wait_until("the node knows the subscribers", lambda: second.call("PUBSUB", "NUMPAT") == 5000)
         self.assertEqual(counts(), [5000] * 3)
 
-    def test_a_script_on_the_cluster_port_counts_the_subscribers_of_all_nodes(self):
+    def test_a_script_on_the_cluster_port_counts_local_subscribers(self):
         cluster = self.split()
-        for node in cluster.nodes:
-            self.connect(node).call("SSUBSCRIBE", "news")
-        for node, key in zip(cluster.nodes, KEYS):
+        for number, node in enumerate(cluster.nodes):
+            for copy in range(number + 1):
+                self.connect(node).pipeline([("SSUBSCRIBE", "news"), ("PSUBSCRIBE", f"{number}:{copy}")])
+        for number, (node, key) in enumerate(zip(cluster.nodes, KEYS)):
             with Client(node.cluster_client_port, PATIENCE) as client:
-                self.assertEqual(client.call("EVAL", CALL, 1, key, "SPUBLISH", "news", 1), 3)
+                self.assertEqual(client.call("EVAL", CALL, 1, key, "SPUBLISH", "news", 1), number + 1)
+                self.assertEqual(client.call("EVAL", CALL, 1, key, "PUBSUB", "NUMPAT"), number + 1)
+                self.assertEqual(client.call("EVAL", CALL, 1, key, "PUBSUB", "SHARDNUMSUB", "news"), [b"news", number + 1])
+            self.assertEqual(self.connect(node).call("EVAL", CALL, 1, key, "SPUBLISH", "news", 1), 6)
 
 
 class NodeState(Case):
@@ -274,13 +278,14 @@ class NestedOnce(Case):
         script = "return {redis.call('incr', KEYS[1]), redis.call('incr', KEYS[2]), false}"
         commands = [("EVAL", script, 2, "c", "a"), ("EVAL", "return redis.call('incr', 'a')", 1, "c"), ("DEL", "c", "a"),
                     ("COPY", "c", "{a}copy"), ("SORT", "{c}list", "STORE", "{a}sorted"), ("RENAME", "c", "a"), ("LPUSH", "c", 1),
-                    ("KV.TXN", "THEN", 2, 2, "INCR", "c", 2, "INCR", "a"), ("KV.TXN", "IF", 1, "EXISTS", "c", "THEN", 1, 2, "INCR", "a")]
+                    ("KV.TXN", "THEN", 2, 2, "INCR", "c", 2, "INCR", "a"), ("KV.TXN", "IF", 1, "EXISTS", "c", "THEN", 1, 2, "INCR", "a"),
+                    ("EVAL", "return redis.call('incr', 'a')", 0), ("EVAL", "return redis.call('incr', 'b')", 0)]
         replies = []
         for number, command in enumerate(commands):
             name, sequence = (f"timed:{anchor}{number}", time.time_ns() // 1000) if number % 2 else (f"{anchor}{number}", 1)
             once = ("KV.ONCE", name, sequence)
             client.pipeline([("FLUSHDB",), ("MSET", "a", 10, "c", 20), ("RPUSH", "{c}list", 2, 1)])
-            for nested in command, command, ("INCRBY", "c", 5):
+            for nested in command, command, ("INCRBY", "b" if command[-1] == 0 else "c", 5):  # Slot 0 is with "b".
                 replies.append(client.pipeline([("MULTI",), ("EXISTS", anchor), (*once, *nested), ("EXEC",)])[-1][1])
                 replies.append(client.pipeline([(*once, *command), ("MGET", "a", "c"), ("DBSIZE",)]))
         stale = client.pipeline([("MULTI",), ("EXISTS", anchor), ("KV.ONCE", "timed:old", 1, "DEL", "c", "a"), ("EXEC",)])[-1]
