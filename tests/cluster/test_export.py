@@ -198,6 +198,20 @@ class Following(ExportTest):
         self.assertNotRegex(self.theirs.call("INFO", "commandstats"), b"cmdstat_(restore|rename)")
         self.finish()
 
+    def test_a_field_that_is_removed_and_added_again_moves_to_the_end(self):
+        fields = [f"field:{number}" for number in range(100)]
+        self.ours.call("HSET", "hash", *(word for field in fields for word in (field, "v" * 30)))
+        self.serve()
+        self.follow()
+        self.theirs.call("CONFIG", "RESETSTAT")
+        for commands in ([("HDEL", "hash", fields[0]), ("HSET", "hash", "new", 1)],
+                         [("HDEL", "hash", fields[5]), ("HSET", "hash", fields[5], 1, "newer", 1)]):
+            self.assertNotRegex(self.theirs.call("INFO", "commandstats"), b"cmdstat_(restore|rename)")
+            self.ours.pipeline([("MULTI",), *commands, ("EXEC",)])
+            self.sync()
+            self.assertEqual(self.theirs.call("HKEYS", "hash"), self.ours.call("HKEYS", "hash"))
+        self.finish()
+
     def test_a_hole_left_by_trimming_records_no_deletion(self):
         run(self.ours, [*(("XADD", "s", number, "f", "v") for number in (1, 2, 3)), ("XGROUP", "CREATE", "s", "g", 0),
                         ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"), ("XACK", "s", "g", 2)])

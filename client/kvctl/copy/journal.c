@@ -314,6 +314,20 @@ static uint64_t save_name(struct journal *journal, uint32_t database,
     return offset;
 }
 
+static bool is_order_record(struct slice subkey)
+{
+    return subkey.size == ELEMENT_PREFIX_SIZE && subkey.data[ELEMENT_ID_SIZE] == ELEMENT_NOTES;
+}
+
+/* Returns the offset of the copy in journal.names. */
+static uint64_t save_order(struct journal *journal, const struct dataset_item *item)
+{
+    const uint64_t offset = journal->names.size;
+    buf_sized(&journal->names, dataset_value(journal->dataset, item));
+    journal->size += journal->names.size - offset;
+    return offset;
+}
+
 /* The record is empty if the subkey did not exist, and otherwise holds journal_subkey.number. */
 static void record_subkey(struct journal *journal, const struct effect *effect)
 {
@@ -353,6 +367,7 @@ static void record_subkey(struct journal *journal, const struct effect *effect)
         if (is_garbage(journal, effect)) return;
         number = save_name(journal, database, &item);
     }
+    if (exists && is_order_record(effect->key)) number = save_order(journal, &item);
     put(journal, changes, effect->key, slice_of(&number, exists ? sizeof number : 0));
     /* The subkeys of an expired stream are deleted by the garbage collector. */
     record_key(journal, database, key, false,
@@ -519,14 +534,24 @@ bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *s
     return true;
 }
 
+static struct slice saved_bytes(const struct journal *journal, const struct journal_subkey *subkey)
+{
+    struct reader names = reader_of(
+        slice_of(journal->names.data + subkey->number, journal->names.size - subkey->number));
+    return reader_sized(&names);
+}
+
+struct slice journal_order(const struct journal *journal, const struct journal_subkey *subkey)
+{
+    return subkey->existed ? saved_bytes(journal, subkey) : slice_text("");
+}
+
 bool journal_name(const struct journal *journal, const struct journal_subkey *subkey,
                   struct slice *name)
 {
     struct element element;
     if (long_name_is_subkey(subkey->key)) {
-        struct reader names = reader_of(
-            slice_of(journal->names.data + subkey->number, journal->names.size - subkey->number));
-        *name = reader_sized(&names);
+        *name = saved_bytes(journal, subkey);
         return true;
     }
     const bool is_valid = element_decode(KEY_SET, subkey->key, slice_text(""), &element);

@@ -47,7 +47,7 @@ struct journal {
     bool has_definition_change;         /* See dataset_is_definition(). */
     uint64_t effect_count, size;        /* Of the recorded entries. */
     uint64_t expanded_count;            /* Deleted blocks that were recorded as entries. */
-    struct buf names;                   /* The long names of changed subkeys, each with its size. */
+    struct buf names; /* Changed long names and order records, each with its size. */
     struct buf scratch;
     struct keydir *expected; /* Counts the effects of the intents in the view, by their digest. */
     struct buf resolved;     /* Their keys in the last entry: u16 space, sized key. */
@@ -85,5 +85,7 @@ bool journal_next_range(struct journal_cursor *cursor, struct journal_range *ran
 /* The field or member of a NAME subkey that existed. False if malformed. */
 bool journal_name(const struct journal *journal, const struct journal_subkey *subkey,
                   struct slice *name);
+/* The earlier value of a hash's or set's NOTES subkey (insertion_order.h). */
+struct slice journal_order(const struct journal *journal, const struct journal_subkey *subkey);
 
 #endif

@@ -4,12 +4,35 @@
 #include "client/kvctl/copy/dataset_bloom.h"
 #include "client/kvctl/copy/target_bloom.h"
 #include "node/types/hll.h"
+#include "storage/format/insertion_order.h"
 #include "storage/format/string_chunk.h"
 
 /* The target searches the list for each insertion or removal in its middle. */
 #define SEARCH_COUNT_MAX 256u
 
 /* ---- sets, sorted sets and hashes ------------------------------------------------------------ */
+
+/* False if a name was removed and added again, so that it has moved behind others. */
+static bool keeps_order(const struct patch *patch)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_NOTES, NULL);
+    struct journal_subkey record;
+    struct journal_subkey change;
+    struct insertion_order kept;
+    struct slice name;
+    if (!dataset_order_exists(&patch->collection) || !journal_next_subkey(&cursor, &record) ||
+        !record.exists)
+        return true;
+
+    insertion_order_decode(&kept, journal_order(patch->journal, &record));
+    cursor = patch_changes(patch, ELEMENT_NAME, NULL);
+    while (journal_next_subkey(&cursor, &change)) {
+        if (!change.exists && change.existed && journal_name(patch->journal, &change, &name))
+            (void)insertion_order_remove(&kept, name); /* An integer may have no entry. */
+    }
+    return dataset_has_prefix(dataset_value(patch->collection.dataset, &record.item),
+                              insertion_order_value(&kept));
+}
 
 static void patch_names(const struct patch *patch)
 {
@@ -291,6 +314,7 @@ bool patch_collection(const struct patch *patch)
     if (patch->collection.type == KEY_BLOOM) return patch_filter(patch);
     if (patch->collection.type == KEY_STREAM) return patch_stream(patch);
     if (patch->collection.type == KEY_LIST) return patch_list(patch);
+    if (!keeps_order(patch)) return false;
     patch_names(patch);
     return true;
 }
