@@ -127,13 +127,25 @@ static enum err load(struct ballot_file *file, uint32_t *repair)
                        repair);
 }
 
+static enum err repair_copy(struct ballot_file *file, struct buf *message)
+{
+    if (file->repair == BALLOT_COPIES) return OK;
+    const enum err err = write_copy(file, &file->ballot, file->repair);
+    if (err != OK) return refuse(file, err, message);
+    file->repair = BALLOT_COPIES;
+    return OK;
+}
+
 enum err ballot_open(struct ballot_file *file, struct disk *disk, const char *folder,
                      uint64_t cluster_id, uint64_t node_id, struct buf *message)
 {
     const uint64_t folder_size = strlen(folder);
     CHECK(folder_size + 6 < BALLOT_NAME_SIZE);
-    *file = (struct ballot_file){
-        .disk = disk, .file = -1, .cluster_id = cluster_id, .node_id = node_id};
+    *file = (struct ballot_file){.disk = disk,
+                                 .file = -1,
+                                 .repair = BALLOT_COPIES,
+                                 .cluster_id = cluster_id,
+                                 .node_id = node_id};
     memcpy(file->name, folder, folder_size);
     memcpy(file->name + folder_size, "/vote", 6);
 
@@ -143,9 +155,7 @@ enum err ballot_open(struct ballot_file *file, struct disk *disk, const char *fo
         return OK;
     }
     if (err != OK) return refuse(file, err, message);
-    uint32_t repair = BALLOT_COPIES;
-    err = load(file, &repair);
-    if (err == OK && repair < BALLOT_COPIES) err = write_copy(file, &file->ballot, repair);
+    err = load(file, &file->repair);
     if (err != OK) {
         ballot_close(file);
         return refuse(file, err, message);
@@ -154,9 +164,9 @@ enum err ballot_open(struct ballot_file *file, struct disk *disk, const char *fo
     return OK;
 }
 
-enum err ballot_against_log(const struct ballot_file *file, uint64_t last_term, struct buf *message)
+enum err ballot_against_log(struct ballot_file *file, uint64_t last_term, struct buf *message)
 {
-    if (file->ballot.term >= last_term) return OK;
+    if (file->ballot.term >= last_term) return repair_copy(file, message);
     if (file->file < 0) {
         buf_printf(message, "%s: missing, but the log has entries, so this node could vote twice: ",
                    file->name);
@@ -179,7 +189,7 @@ static void encode_file(struct ballot_file *file, const struct ballot *ballot)
 
 enum err ballot_save(struct ballot_file *file, uint64_t term, uint64_t voted_for)
 {
-    CHECK(!file->is_saving);
+    CHECK(!file->is_saving && file->repair == BALLOT_COPIES);
     CHECK(term >= file->ballot.term);
     const struct ballot ballot = {.version = file->ballot.version + 1,
                                   .term = term,
@@ -246,7 +256,7 @@ static void ballot_write_done(struct disk_op *op)
 
 void ballot_submit(struct ballot_file *file, uint64_t term, uint64_t voted_for, uint32_t lease_ms)
 {
-    CHECK(term >= file->ballot.term);
+    CHECK(term >= file->ballot.term && file->repair == BALLOT_COPIES);
     file->ballot = (struct ballot){.version = file->ballot.version + 1,
                                    .term = term,
                                    .voted_for = voted_for,

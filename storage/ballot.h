@@ -45,6 +45,7 @@ struct ballot_file {
     struct ballot ballot; /* The newest one. */
     bool is_saving;       /* It is not durable yet, and @op is pending. */
     struct ballot saved;  /* The newest one that is durable. */
+    uint32_t repair;      /* As from ballot_pick(). */
     struct disk *disk;
     disk_file file; /* -1 until the first save. */
     char name[BALLOT_NAME_SIZE];
@@ -55,15 +56,15 @@ struct ballot_file {
     uint8_t bytes[BALLOT_FILE_SIZE];
 };
 
-/* Reads the vote of @folder, repairs a lagging copy. An absent file is a replica that never voted.
+/* Reads the vote of @folder, and changes nothing. An absent file is a replica that never voted.
  * ERR_CORRUPT, ERR_FOREIGN, ERR_NEWER, ERR_IO: @message (an empty buf) says what to do; nothing is
  * kept. */
 enum err ballot_open(struct ballot_file *file, struct disk *disk, const char *folder,
                      uint64_t cluster_id, uint64_t node_id, struct buf *message);
-/* Call when the log is open: a vote older than the log (@last_term, 0 when there are no entries)
- * was lost or replaced. ERR_CORRUPT and @message then; close the file yourself. */
-enum err ballot_against_log(const struct ballot_file *file, uint64_t last_term,
-                            struct buf *message);
+/* Call when the log is open, before any save: repairs a lagging copy. A vote older than the log (@last_term, 0 when
+ * there are no entries) was lost or replaced, which is ERR_CORRUPT. An error has a @message; close the file
+ * yourself. */
+enum err ballot_against_log(struct ballot_file *file, uint64_t last_term, struct buf *message);
 /* Blocks. Both copies are synced when it returns OK; on any error the caller ends the process. */
 enum err ballot_save(struct ballot_file *file, uint64_t term, uint64_t voted_for);
 /* Saves in the background. Of the ballots that arrive during a save, only the last is written. A disk error ends the

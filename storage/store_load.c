@@ -352,7 +352,8 @@ static enum err load_all(struct load *load)
     err = ballot_against_log(&store->ballot, store_term_at(store, store->log.last_index), &wrong);
     if (err != OK) {
         load->message->size = 0;
-        damage_fault_set(store->config.fault, DAMAGE_BALLOT, "vote", 0, "it is older than the log");
+        damage_fault_set(store->config.fault, DAMAGE_BALLOT, "vote", 0,
+                         err == ERR_CORRUPT ? "it is older than the log" : err_name(err));
         buf_append(load->message, wrong.data, wrong.size);
         log_stop(&store->log);
         log_close(&store->log);

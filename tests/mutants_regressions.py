@@ -316,4 +316,11 @@ MUTANTS = [
         "",
         ["test_script_order"],
     ),
+    (
+        "vote: a torn copy is repaired before the log is checked",
+        "storage/ballot.c",
+        "err = load(file, &file->repair);",
+        "err = load(file, &file->repair); if (err == OK) err = repair_copy(file, message);",
+        ["test_store_damage a_refused_start_leaves"],
+    ),
 ]

@@ -111,7 +111,8 @@ static struct buf message;
 static enum err reopen(void)
 {
     buf_close(&message);
-    const enum err err = ballot_open(&file, &sim.disk, "s", CLUSTER, NODE, &message);
+    enum err err = ballot_open(&file, &sim.disk, "s", CLUSTER, NODE, &message);
+    if (err == OK && (err = ballot_against_log(&file, 0, &message)) != OK) ballot_close(&file);
     buf_u8(&message, 0);
     return err;
 }

@@ -111,6 +111,16 @@ TEST(store_damage, a_folder_of_another_cluster_shard_or_node_is_refused)
     end();
 }
 
+TEST(store_damage, a_refused_start_leaves_a_torn_vote_unrepaired)
+{
+    begin(20);
+    close_store();
+    sim_disk_flip(&model.disk, "shard-0000/vote", 300);
+    sim_disk_flip(&model.disk, "shard-0000/00000001.log", 3);
+    expect_refused(ERR_CORRUPT, "shard-0000/00000001.log");
+    end();
+}
+
 TEST(store_damage, a_missing_or_foreign_hint_is_made_again)
 {
     begin(900);
