@@ -251,12 +251,44 @@ static void end_script(const struct stall *stall)
     stall->core->config.script_time_ms = limit_ms;
 }
 
+static bool is_waiting_script(const struct session *session)
+{
+    return session != NULL && lock_waiter_awaits_lock(session) &&
+           strcmp(session->guess->name, "eval") == 0;
+}
+
+static bool has_script_behind_script(const struct list *sessions)
+{
+    LIST_EACH(const struct session, session, sessions, all) {
+        if (is_waiting_script(session) && is_waiting_script(lock_waiter_blocker(session)))
+            return true;
+    }
+    return false;
+}
+
+/* Both stamps write the same key. If the second one runs as a job, it queues behind the first one's claim. */
+static bool is_stamp_queued(const struct stall *stall)
+{
+    struct sim *sim = stall->mixed->sim;
+    const uint64_t end_ms = mixed_now_ms(stall->mixed) + mixed_client_patience_ms(stall->mixed);
+    while (stall->core != NULL && stall->prober->in.size == 0 && !sim->has_failed &&
+           mixed_now_ms(stall->mixed) < end_ms) {
+        if (has_script_behind_script(&stall->core->core->sessions->all) ||
+            has_script_behind_script(&stall->core->core->proxies->all))
+            return true;
+        run_for(sim, 1);
+    }
+    return false;
+}
+
 static void finish(const struct stall *stall)
 {
     struct sim *sim = stall->mixed->sim;
     send_stamp(stall, stall->prober, false);
-    (void)receive(stall, stall->prober, "a script on other keys");
+    const bool is_queued = is_stamp_queued(stall);
+    if (!is_queued) (void)receive(stall, stall->prober, "a script on other keys");
     end_script(stall);
+    if (is_queued) (void)receive(stall, stall->prober, "a script behind a waiting one");
     const char *elapsed = receive(stall, stall->stamper, "a waiting script");
     if (strncmp(elapsed, ":-", 2) == 0 &&
         !MIXED_IS_EXEMPT(stall->mixed, ANOMALY_TIME_GOES_BACK, .ms = strtol(elapsed + 2, NULL, 10)))
