@@ -123,8 +123,11 @@ static void open_source(const struct read *read, uint32_t i)
         ownership_distribute(eval);
         task_abort(eval);
     }
+    const uint32_t lookup_count = eval->hits + eval->misses;
     source->stream = stream_entries_open(eval, read->keys[i]);
-    eval_note_source(eval, read->keys[i], stream_entries_exist(&source->stream));
+    /* That counts no lookup for a write, or for a stream that is already open. */
+    if (eval->hits + eval->misses == lookup_count)
+        eval_note_read(eval, read->keys[i], stream_entries_exist(&source->stream));
     if (read->is_grouped && !stream_groups_find(&source->stream, read->group, &source->group)) {
         eval_errorf(eval,
                     "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP "
