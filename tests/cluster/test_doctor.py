@@ -340,6 +340,7 @@ class Table(unittest.TestCase):
         caused |= set(re.findall(r'expect_finding\("(\w+)", True', read("tests/cluster/test_rollback.py")))
         caused |= codes & set(re.findall(r'"(\w+)" in str\(', read("tests/cluster/test_booted_copy.py")
                                          + read("tests/cluster/test_plan_limits.py") + read("tests/cluster/test_wait_events.py")))
+        caused |= codes & set(re.findall(r'"(\w+)" in report\(', read("tests/cluster/test_redis_users.py")))
         for expected in re.findall(r'EXPECT_(?:ALL_)?FOUND\(.*, "(.+)"\)', read("tests/node/test_doctor.c")):
             caused |= set(re.findall(r"(\w+):", expected))
         self.assertEqual(codes, caused)

@@ -26,7 +26,7 @@ def lines_of(node, event=None):
 
 class Events(unittest.TestCase):
     CALL = re.compile(r"(?:(?:logger_write|logger_metrics)\([^,;]+,[^,;]+,|host_log_(?:line|printf)\([^,;]+,|"
-                      r"host_log_always\(|last_words\(|report_crash\((?=\")|\.event =)\s*([^,;]+),")
+                      r"host_log_always\(|last_words\(|report_crash\((?=\")|\.level = [^,;]+, \.event =)\s*([^,;]+),")
 
     def test_the_document_lists_those_of_the_sources(self):
         written = set()

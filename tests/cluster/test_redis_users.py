@@ -3,12 +3,13 @@
 
 import hashlib
 import os
+import select
 import shutil
 import signal
 import subprocess
 
 import harness
-from harness import Client, Cluster, Lost, ReplyError, wait_until
+from harness import Client, Cluster, Lost, Mount, ReplyError, wait_until
 from redis_mode import Case
 
 OPEN = "user default on nopass ~* &* +@all\n"
@@ -88,6 +89,27 @@ class AclFile(UsersCase):
             path.write_text(content)
             self.assertRaisesRegex(ReplyError, error, client.call, "ACL", "LOAD")
             self.assertEqual(client.call("ACL", "USERS"), [b"app", b"default"])
+
+    def test_a_full_or_hung_disk_affects_only_the_save(self):
+        mount = self.enterContext(Mount(str(self.top / "etc"), "ext4", 32 << 20, options=("-m", "0")))
+        path = self.top / "etc/users.acl"
+        path.write_text(OPEN)
+        server = self.start("--aclfile", path)
+        client = self.connect(server)
+        client.pipeline([("ACL", "SETUSER", f"app{number}", "~" + "k" * 600) for number in range(100)])
+        mount.balloon(0)
+        self.assertRaisesRegex(ReplyError, "No space", client.call, "ACL", "SAVE")
+        self.assertEqual((path.read_text(), list(path.parent.glob("users.acl?*"))), (OPEN, []))
+        mount.burst()
+
+        mount.freeze(60)
+        client.send("ACL", "SAVE")
+        for number in range(20):
+            self.assertEqual(server.call("INCR", "count"), number + 1)
+        self.assertEqual(select.select([client.socket], [], [], 0)[0], [])
+        mount.thaw()
+        self.assertEqual(client.read(), "OK")
+        self.assertIn("user app", path.read_text())
 
     def test_concurrent_saves_and_loads_of_many_users(self):
         path = self.acl_file(OPEN)
@@ -246,6 +268,7 @@ class InCluster(UsersCase):
             def report():
                 return " ".join(cluster.kvctl("-o", "json", "doctor").stdout.split())
             wait_until("the doctor lists the user", lambda: "lacks 1 of the replicated users: contractor." in report())
+            self.assertTrue("users_not_in_aclfile" in report())
             client.call("ACL", "DELUSER", "contractor")
             wait_until("the finding has ended", lambda: "users_not_in_aclfile" not in report())
 
