@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,12 +14,14 @@
 
 #include "client/helper/aof_replay.h"
 #include "client/helper/broker.h"
+#include "client/helper/memory_guard.h"
 #include "client/kvctl/backup/fetch_node.h"
 #include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_util.h"
 
 #define TIMEOUT_MS 30000
+#define PROGRESS_KEYS 1024u
 
 /* Only usage errors name an option. The table of names would link all of kvctl's commands. */
 const char *ctl_option_name(enum ctl_option option)
@@ -45,22 +48,36 @@ static bool attach_to_node(void)
 
 /* ---- export --------------------------------------------------------------------------------------------- */
 
+static uint64_t info_number(const struct kv_reply *info, const char *field)
+{
+    const char *at = info->type == KV_STRING ? strstr(info->data, field) : NULL;
+    return at != NULL ? strtoull(at + strlen(field), NULL, 10) : 0;
+}
+
+static void report_progress(uint64_t key_count)
+{
+    if (key_count % PROGRESS_KEYS == 0)
+        (void)dprintf(STDERR_FILENO, HELPER_PROGRESS "%" PRIu64 "\n", key_count);
+}
+
 /* An export that filled the disk would make the node reject writes. It needs a copy of the node's files, and the RDB
  * file is usually no larger than those. */
-static enum ctl_exit check_space(struct ctl *ctl, bool writes_file)
+static enum ctl_exit check_resources(struct ctl *ctl, bool writes_file)
 {
-    static const char field[] = "\naof_current_size:";
     char needed_text[CTL_SIZE_TEXT], free_text[CTL_SIZE_TEXT];
     const struct kv_reply *reply = NULL;
     struct statvfs disk;
     const enum ctl_exit exit = ctl_connect(ctl);
     if (exit != CTL_DONE) return exit;
-    const enum kv_err err = ctl_query(ctl->kv, "INFO", "persistence", &reply);
+    const enum kv_err err = ctl_query(ctl->kv, "INFO", "default", &reply);
     if (err != KV_OK) return ctl_failed(ctl, err);
-    const char *at = reply->type == KV_STRING ? strstr(reply->data, field) : NULL;
-    if (at == NULL || statvfs(temporary_root(), &disk) != 0) return CTL_DONE;
+    const uint64_t index_size = info_number(reply, "\nused_memory_index:");
+    const uint64_t search_size = info_number(reply, "\nused_memory_search:");
+    memory_guard_start(index_size > search_size ? index_size - search_size : 0,
+                       info_number(reply, "\nvalue_cache_bytes:"));
+    if (statvfs(temporary_root(), &disk) != 0) return CTL_DONE;
 
-    const uint64_t size = strtoull(at + strlen(field), NULL, 10);
+    const uint64_t size = info_number(reply, "\naof_current_size:");
     const uint64_t needed = size + (writes_file ? size : size / 4);
     const uint64_t available = (uint64_t)disk.f_bavail * disk.f_frsize;
     if (available >= needed || disk.f_blocks == 0) return CTL_DONE;
@@ -80,13 +97,14 @@ static enum ctl_exit export_to_output(struct ctl *ctl, struct ctl_args *args, co
     if (mkdir(temporary_root(), 0700) != 0 && errno != EEXIST)
         return ctl_complain(ctl, CTL_REFUSED, "file", "cannot create %s: %s", temporary_root(),
                             strerror(errno));
-    const enum ctl_exit exit = check_space(ctl, writes_file);
+    const enum ctl_exit exit = check_resources(ctl, writes_file);
     return exit == CTL_DONE ? ctl_flush(ctl, ctl_export(ctl, args)) : exit;
 }
 
 static enum ctl_exit save(struct ctl *ctl, struct ctl_args *args, const char *path,
                           const char *format)
 {
+    ctl->on_key = report_progress;
     (void)unlink(path); /* O_EXCL reports a failure. */
     const int file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (file >= 0 && dup2(file, STDOUT_FILENO) >= 0) {

@@ -32,7 +32,8 @@ struct ctl {
     bool
         is_helper; /* It runs as the helper process of a node (client/helper/), which logs its errors. */
     bool writes_size; /* An export to standard output begins with "$SIZE\r\n", as SYNC replies. */
-    struct kv *kv;    /* NULL: not connected yet */
+    void (*on_key)(uint64_t count); /* Runs after each key of an RDB file. May be NULL. */
+    struct kv *kv;                  /* NULL: not connected yet */
     int kv_database;
     bool lacks_recipient; /* The backup being written must not get data from an encrypted node. */
     const char *plaintext_warning; /* See ctl_encryption_prepare_warning(). */

@@ -8,6 +8,7 @@
 #include "node/metrics/commandstats.h"
 #include "node/metrics/metrics.h"
 #include "node/replication/role.h"
+#include "node/monitoring/save_status.h"
 #include "node/runtime/context.h"
 
 #define LRU_CLOCK_COUNT (1u << 24)
@@ -46,7 +47,13 @@ static void collect_persistence(struct metrics *metrics)
     const struct metrics_node *node = &metrics->node;
     const struct trends *trends = &metrics->core->commandstats->trends;
     const struct store_compaction *compaction = &metrics->store.space;
+    redis->saved_key_count = save_status_get(metrics->core).key_count;
     redis->saving_key_count = node->is_saving ? node->keys : 0;
+    if (redis->saving_key_count < redis->saved_key_count) /* Keys were deleted meanwhile. */
+        redis->saving_key_count = redis->saved_key_count;
+    redis->saved_share = redis->saving_key_count > 0
+                             ? redis->saved_key_count * 10000 / redis->saving_key_count
+                             : 0;
     redis->is_syncing = node->persisted < node->last;
     redis->last_compaction_s = compaction->durations.count > 0
                                    ? (int64_t)(compaction->durations.last_us / 1000000)

@@ -16,7 +16,8 @@ struct metrics;
 struct metrics_redis {
     uint64_t lru_clock;
     uint64_t scripts_size, libraries_size, code_size, function_count, library_count;
-    uint64_t saving_key_count, loaded_key_count, retained_count;
+    uint64_t saving_key_count, saved_key_count, saved_share;
+    uint64_t loaded_key_count, retained_count;
     int64_t last_compaction_s, current_compaction_s;
     const char *compaction_status, *failover_state;
     bool is_syncing;

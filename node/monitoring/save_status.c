@@ -17,6 +17,7 @@ static struct save_status of_file(const struct core *core, const struct saves *s
         .change_count = shard->effect_count - saves->saved_effect_count + has_unknown_changes,
         .saved_s = saves->saved_s,
         .save_count = saves->success_count,
+        .key_count = is_running ? saves->key_count : 0,
         .last_duration_s = saves->ended_number > 0 ? (int64_t)(saves->duration_ms / 1000) : -1,
         .current_duration_s = is_in_progress ? (int64_t)(elapsed_ms / 1000) : -1,
         .is_in_progress = is_in_progress,

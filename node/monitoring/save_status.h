@@ -13,6 +13,7 @@ struct save_status {
     uint64_t
         saved_s; /* Unix time. Without a save or backup, that of the node's start, as in Redis. */
     uint64_t save_count;
+    uint64_t key_count;                          /* What the running save has written. */
     int64_t last_duration_s, current_duration_s; /* -1: there is no such save. */
     bool is_in_progress;
     bool has_failed;

@@ -17,7 +17,7 @@ struct net_process {
     uint64_t id;
     uint64_t resident_size;                        /* bytes; 0: not known */
     uint64_t host_memory_size;                     /* physical memory in bytes; 0: not known */
-    uint64_t user_us, system_us;                   /* of processor time */
+    uint64_t user_us, system_us;                   /* of CPU time */
     uint64_t thread_user_us, thread_system_us;     /* The part of the calling thread. */
     uint64_t children_user_us, children_system_us; /* Of the child processes that have ended. */
     uint64_t spawn_count, spawn_us; /* Child processes, and how long the start of the last took. */

@@ -29,6 +29,7 @@ struct saves {
     uint64_t success_count;
     uint64_t saved_s;     /* Unix time of the last success, or else of the node's start. */
     uint64_t begun_ms;    /* Of the running save, on the monotonic clock. */
+    uint64_t key_count;   /* What it has written so far. */
     uint64_t duration_ms; /* Of the last one that ended. */
     /* What the file lacks: the shard's effects beyond this count, and perhaps the writes of an earlier run. */
     uint64_t saved_effect_count;

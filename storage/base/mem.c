@@ -22,6 +22,7 @@ static _Thread_local struct {
         slack_size; /* The bound on its magnitude; 0 until the thread's exit is set to publish it. */
 } own;
 static pthread_key_t exit_key;
+static void (*growth_hook)(void);
 
 static void publish(void)
 {
@@ -49,6 +50,7 @@ static __attribute__((noinline)) void exceed_slack(void)
     publish();
     /* The caller has not touched the new pages yet, so the resident memory stays within the limit. */
     if (has_grown) mem_cache_shrink(mem_cache_room());
+    if (has_grown && growth_hook != NULL) growth_hook();
     if (own.slack_size != 0) return;
     CHECK(pthread_once(&once, create_exit_key) == 0);
     CHECK(pthread_setspecific(exit_key, &own) == 0);
@@ -135,6 +137,11 @@ uint64_t mem_used(void)
 {
     const int64_t size = atomic_load_explicit(&used_size, memory_order_relaxed) + own.size;
     return size > 0 ? (uint64_t)size : 0; /* One thread may free what another has not published. */
+}
+
+void mem_set_growth_hook(void (*hook)(void))
+{
+    growth_hook = hook;
 }
 
 uint64_t mem_peak(void)

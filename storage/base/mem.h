@@ -20,5 +20,7 @@ uint64_t mem_size(void *pointer);              /* what an allocation adds to mem
 void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size);
 uint64_t mem_used(void); /* bytes now allocated through this module */
 uint64_t mem_peak(void); /* the highest value of mem_used() since the process started */
+/* @hook runs within allocations, after each few pages of growth. Set it before there is a second thread. */
+void mem_set_growth_hook(void (*hook)(void));
 
 #endif

@@ -43,6 +43,20 @@ int rename(const char *from, const char *to)
     return result;
 }
 """
+# Stops the helper before it fsyncs the RDB file, which is its standard output.
+STOP_AT_FSYNC = """
+#include <signal.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fsync(int file)
+{
+    struct stat own, output;
+    if (fstat(file, &own) == 0 && fstat(1, &output) == 0 && own.st_ino == output.st_ino && own.st_dev == output.st_dev)
+        raise(SIGSTOP);
+    return syscall(SYS_fsync, file);
+}
+"""
 
 
 class RealRedis(Redis):
@@ -73,6 +87,13 @@ def fill(server):
             ("XREADGROUP", "GROUP", "group", "reader", "STREAMS", "stream", ">"), ("FUNCTION", "LOAD", "REPLACE", LIBRARY),
             ("SELECT", 3), ("SET", "elsewhere", 3)])
     assert not any(isinstance(reply, harness.ReplyError) for reply in replies), replies
+
+
+def put_keys(server, count, value):
+    step = max(1, 200_000 // (len(value) + 100))
+    with Client(server.port, 60) as client:
+        for start in range(0, count, step):
+            client.call("MSET", *(word for n in range(start, min(count, start + step)) for word in (f"{n:040}", value)))
 
 
 def content_through(client):
@@ -168,9 +189,13 @@ class FilesCase(redis_mode.Case):
         subprocess.run([*command, self.top / "original", self.dir], check=True)
         shutil.rmtree(self.top / "original")
 
+    def preload(self, name, source):
+        """The environment of a server that has the functions of this C source."""
+        library = self.top / f"{name}.so"
+        if not library.exists():
+            subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=source, text=True, check=True)
+        return {"LD_PRELOAD": str(library), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+
     def kill_at(self, step):
         """The environment of a server that is killed at that step."""
-        library = self.top / "kill_at.so"
-        if not library.exists():
-            subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=KILL_AT, text=True, check=True)
-        return {"LD_PRELOAD": str(library), "KILL_AT": str(step), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        return {**self.preload("kill_at", KILL_AT), "KILL_AT": str(step)}

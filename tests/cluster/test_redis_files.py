@@ -12,7 +12,7 @@ import time
 import harness
 from certs import Certs
 from harness import Client, Lost, Mount, ReplyError, free_port, wait_until
-from redis_files import FilesCase, children_of, content, fill, helper_of, is_alive, persistence
+from redis_files import STOP_AT_FSYNC, FilesCase, children_of, content, fill, helper_of, is_alive, persistence, put_keys
 from redis_mode import NOBODY, Server, UnixClient
 
 NO_SAVE = ("--save", "")
@@ -198,6 +198,16 @@ class Saving(FilesCase):
             server = self.start()
             self.assertEqual(server.call("DBSIZE"), 2)
             server.kill()
+
+    def test_info_shows_the_progress_of_a_save(self):
+        server = self.start(*NO_SAVE, **self.preload("stop_at_fsync", STOP_AT_FSYNC))
+        put_keys(server, 20_000, "value")
+        server.call("BGSAVE")
+        wait_until("the keys are counted", lambda: persistence(server)["current_save_keys_processed"] == "19456", 60)
+        self.assertEqual([persistence(server)[f"current_{name}"] for name in ("save_keys_total", "fork_perc")], ["20000", "97.28"])
+        os.kill(*children_of(server.process.pid), signal.SIGKILL)
+        wait_until("the save has ended", lambda: persistence(server)["rdb_bgsave_in_progress"] == "0")
+        self.assertEqual(persistence(server)["current_save_keys_processed"], "0")
 
 
 class Loading(FilesCase):

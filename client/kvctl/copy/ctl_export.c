@@ -114,6 +114,7 @@ static void write_keys(struct mirror *mirror)
         CHECK(result != ENCODER_FIELD_TTLS);
         import->copied_count += result == ENCODER_OK;
         import->expired_count += result == ENCODER_EXPIRED;
+        if (import->ctl->on_key != NULL) import->ctl->on_key(import->copied_count);
     }
 }
 

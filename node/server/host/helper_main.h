@@ -13,6 +13,10 @@
 
 #define HELPER_NAME "kvnode-helper" /* Its argv[0]. */
 #define HELPER_BROKER_FILE 3        /* The socket that takes its connections. */
+/* While it runs, the node's value cache leaves at least so much memory free. */
+#define HELPER_HEADROOM_SIZE (64u << 20)
+/* Begins a line on standard error with the number of keys that an export has written. */
+#define HELPER_PROGRESS "keys: "
 
 int helper_main(int argc, char **argv);
 

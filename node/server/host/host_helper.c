@@ -25,6 +25,12 @@
 #define NOTE "note: "
 
 static char program[PATH_MAX + 16] = OWN_FILE;
+static uint32_t running_count; /* Only the main thread runs helpers. */
+
+uint32_t host_helper_count(void)
+{
+    return running_count;
+}
 
 void host_helper_locate(void)
 {
@@ -67,6 +73,7 @@ static void reap(struct host_helper *helper)
 {
     int status = 0;
     const bool is_known = TEMP_FAILURE_RETRY(waitpid(helper->pid, &status, 0)) == helper->pid;
+    running_count--;
     helper->pid = 0;
     helper->has_succeeded = is_known && WIFEXITED(status) && WEXITSTATUS(status) == 0;
     if (is_known && WIFSIGNALED(status)) {
@@ -86,6 +93,10 @@ static void log_line(struct host_helper *helper)
     helper->line[helper->line_size] = 0;
     helper->line_size = 0;
     if (helper->is_cancelled) return;
+    if (strncmp(line, HELPER_PROGRESS, strlen(HELPER_PROGRESS)) == 0) {
+        helper->key_count = strtoull(line + strlen(HELPER_PROGRESS), NULL, 10);
+        return;
+    }
     if (strncmp(line, NOTE, strlen(NOTE)) == 0) {
         host_log_printf(2, "rdb_helper", "helper: %s", line + strlen(NOTE));
         return;
@@ -230,6 +241,7 @@ bool host_helper_start(struct host_helper *helper, struct host_net *net,
                       strerror(code));
         return false;
     }
+    running_count++;
     helper->is_running = true;
     watch(helper, &helper->broker, broker[0], on_broker);
     watch(helper, &helper->errors, errors[0], on_errors);

@@ -22,9 +22,10 @@ struct host_helper {
     bool is_running; /* Until the process has ended, and the struct can be used again. */
     bool has_succeeded;
     char message[ERR_MESSAGE_SIZE]; /* Its first error, which is the reason for a failure. */
+    uint64_t key_count;             /* What an export has written so far. */
 
     struct host_net *net;
-    pid_t pid; /* 0: it has ended, and the two fields above are set. */
+    pid_t pid; /* 0: it has ended, and has_succeeded and message are set. */
     bool is_cancelled;
     struct host_helper_channel broker, errors;
     uint32_t closing_count; /* libuv handles */
@@ -41,6 +42,7 @@ void host_helper_clean(const struct config *config);
  * borrowed, or -1. After a failure, the helper has a message. Its end causes an event loop iteration. */
 bool host_helper_start(struct host_helper *helper, struct host_net *net,
                        const char *const *arguments, int output);
+uint32_t host_helper_count(void); /* Of running processes. */
 /* The helper deletes its temporary files, and ends soon. */
 void host_helper_cancel(struct host_helper *helper);
 /* Before the event loop is closed: kills the helper, and waits for it. */

@@ -125,6 +125,7 @@ static void after_turn(struct host_core *first, uint64_t now_ms)
         socket_size / MIB != host->socket_size / MIB) {
         host->socket_size = socket_size;
         host->memory.client_socket_size = socket_size + host_http_kernel_size(&host->http);
+        host->memory.has_helper = host_helper_count() > 0;
         host_memory_check(&host->memory, host->config, "", now_ms);
         host_shared_publish_limits(&host->shared, host->config);
         host_shards_tick(&host->shards);

@@ -11,6 +11,7 @@
 #include "node/config/config_memory.h"
 #include "node/config/config_share.h"
 #include "node/metadata/map/shard_map.h"
+#include "node/server/host/helper_main.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_process.h"
 #include "node/server/host/host_seccomp.h"
@@ -166,8 +167,11 @@ static void limit_caches(struct host_memory *memory, const struct config *config
                          bool is_due)
 {
     const uint64_t size = mem_cache_used();
-    if (is_due || size > memory->cache_size + config->memory_size / 64) {
-        const int64_t shared = (int64_t)(mem_used() + size) + host_process_memory_spare(root);
+    if (is_due || memory->has_helper || size > memory->cache_size + config->memory_size / 64) {
+        /* A helper's largest allocation is smaller than the node's index. */
+        const uint64_t headroom = memory->has_helper ? HELPER_HEADROOM_SIZE + mem_used() : 0;
+        const int64_t shared = (int64_t)(mem_used() + size) + host_process_memory_spare(root) -
+                               (int64_t)headroom;
         memory->shared_size = shared > 0 ? (uint64_t)shared : 0;
         memory->cache_size = size;
     }

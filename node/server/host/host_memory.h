@@ -23,6 +23,7 @@ struct host_memory {
     uint64_t shared_size; /* What other processes then left for the caches and the heap. */
     /* Set by the caller: what this node has measured of its own sockets (host_buffers.h). */
     uint64_t client_socket_size;
+    bool has_helper; /* Likewise: a helper process is running (host_helper.h). */
 };
 
 /* The limit in bytes for the value @option of memory-limit. For auto (0), it is the least of the machine's RAM, the

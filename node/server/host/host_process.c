@@ -236,17 +236,29 @@ static uint64_t read_memory_less_sockets(const char *folder)
     return sockets < limit ? limit - sockets : 0;
 }
 
-/* Returns SPARE_BIAS plus the spare memory. */
-static uint64_t read_memory_spare(const char *folder)
+static uint64_t read_memory_used(const char *folder)
 {
     /* What the kernel cannot reclaim, in version 2 and in version 1. */
     static const char *const labels[] = {"anon ", "shmem ", "sock ", NULL};
     static const char *const old_labels[] = {"total_rss ", "total_shmem ", NULL};
+    const uint64_t used = read_fields(folder, "memory.stat", old_labels);
+    return used > 0 ? used : read_fields(folder, "memory.stat", labels);
+}
+
+/* Returns SPARE_BIAS plus the spare memory. */
+static uint64_t read_memory_spare(const char *folder)
+{
     const uint64_t limit = read_memory_limit(folder);
     if (limit > INT64_MAX / 2) return UINT64_MAX;
-    uint64_t used = read_fields(folder, "memory.stat", old_labels);
-    if (used == 0) used = read_fields(folder, "memory.stat", labels);
-    return SPARE_BIAS + limit - limit / SPARE_MARGIN - used;
+    return SPARE_BIAS + limit - limit / SPARE_MARGIN - read_memory_used(folder);
+}
+
+static uint64_t read_memory_available(const char *folder)
+{
+    const uint64_t limit = read_memory_limit(folder);
+    if (limit > INT64_MAX / 2) return UINT64_MAX;
+    const uint64_t used = read_memory_used(folder);
+    return limit > used ? limit - used : 0;
 }
 
 /* Returns the minimum of @least and the limits of the process's cgroup for @controller and of its ancestors. A
@@ -312,6 +324,12 @@ uint64_t host_process_resident_size(void)
     const uint64_t resident = strtoull(at, &at, 10);
     const uint64_t file_backed = strtoull(at, &at, 10);
     return resident > file_backed ? (resident - file_backed) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
+uint64_t host_process_memory_available(const char *root)
+{
+    const uint64_t machine = 1024 * read_field(root, "proc/meminfo", "MemAvailable:");
+    return cgroup_limit(root, "memory", read_memory_available, machine > 0 ? machine : UINT64_MAX);
 }
 
 int64_t host_process_memory_spare(const char *root)

@@ -22,6 +22,8 @@ uint64_t host_process_memory_limit(const char *root);
 uint64_t host_process_memory_less_sockets(const char *root);
 /* The resident size without file-backed pages, which the kernel can reclaim. 0: unknown. */
 uint64_t host_process_resident_size(void);
+/* The bytes that are free or reclaimable in the machine and the cgroup; UINT64_MAX: unknown. */
+uint64_t host_process_memory_available(const char *root);
 /* What caches can still take without a shortage in the machine or a cgroup, which other processes may share. It is
  * negative during a shortage. */
 int64_t host_process_memory_spare(const char *root);

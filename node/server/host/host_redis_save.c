@@ -207,6 +207,7 @@ void host_redis_save_turn(struct host_redis_save *save)
     if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested != SAVES_NONE &&
         save->net->core->stage == CORE_RUNNING && !save->helper.is_running)
         begin(save);
+    save->saves.key_count = save->helper.key_count;
     if (save->stage == HOST_REDIS_SAVE_WRITING && saves->requested > saves->running) {
         host_helper_cancel(&save->helper);
         save->stage = HOST_REDIS_SAVE_CANCELLED;
