@@ -10,9 +10,9 @@ from redis_parameters import get, recorded, set_one
 
 VALUES = ("yes", "NO", "0", "7", "-1", "65", "2mb", "4294967296", "nonsense")
 # Options and protections. They have their own ranges and errors, and test_redis_parameters.py covers them.
-OWN = ("bind", "client-output-buffer-limit", "hide-user-data-from-log", "latency-", "maxclients", "min-replicas-to-write",
-       "min-slaves-to-write", "notify-keyspace-events", "port", "proto-max-bulk-len", "requirepass", "slowlog-",
-       "stream-node-max-entries", "timeout", "tls-auth", "tls-c", "tls-key", "tls-port", "tls-protocols", "tracking-")
+OWN = ("bind", "client-output-buffer-limit", "client-query-buffer-limit", "hide-user-data-from-log", "latency-", "maxclients",
+       "min-replicas-to-write", "min-slaves-to-write", "notify-keyspace-events", "port", "proto-max-bulk-len", "requirepass",
+       "slowlog-", "stream-node-max-entries", "timeout", "tls-auth", "tls-c", "tls-key", "tls-port", "tls-protocols", "tracking-")
 # Redis checks these against its process or its cluster, or would act on them. Here they are only text.
 UNCHECKED = ("activedefrag", "appendonly", "cluster-announce-h", "locale-collate", "maxmemory", "oom-score-adj",
              "proc-title-template", "tls-replication", "watchdog-period", "key-load-delay")
