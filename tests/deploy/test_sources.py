@@ -64,6 +64,18 @@ class Archive(unittest.TestCase):
             self.assertEqual([], os.listdir(os.path.join(self.top, "deploy/out")))
 
 
+class BuildContext(unittest.TestCase):
+    def test_dockerignore_admits_all_code(self):
+        """test_containers.py checks the same with Docker."""
+        top = pathlib.Path(harness.TOP)
+        lines = (top / ".dockerignore").read_text(encoding="utf-8").splitlines()
+        admitted = {path for line in lines if line.startswith("!") for path in top.glob(line[1:])}
+        code = {path for folder in ("client", "node", "raft", "storage") for pattern in ("*.[ch]", "*.def")
+                for path in (top / folder).rglob(pattern)}
+        self.assertGreater(len(code), 100)
+        self.assertEqual(set(), code - admitted)
+
+
 class Dependencies(unittest.TestCase):
     def test_deps_installs_what_dpkg_buildpackage_checks(self):
         listed = subprocess.check_output(["deploy/deps", "--package", "--list"], cwd=harness.TOP, text=True)
