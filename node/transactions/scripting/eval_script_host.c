@@ -183,13 +183,20 @@ static bool await_core_0(struct eval_script_run *run, struct eval *part, enum wa
 static void call_node(struct eval_script_run *run, struct eval *part)
 {
     const bool is_inline = run->write_set == NULL;
-    if (++run->node_call_count > INLINE_NODE_CALLS && is_inline && !run->is_unsliced) {
+    const uint32_t number = ++run->node_call_count;
+    const bool diverges = is_inline && node_call_diverges(part, number);
+    if ((number > INLINE_NODE_CALLS || diverges) && is_inline && !run->is_unsliced) {
         part->overflows = true;
         return;
     }
-    while (!node_call_run(part, run->node_call_count, is_inline) &&
-           await_core_0(run, part, WAIT_SHARD))
-        continue;
+    if (diverges) {
+        eval_errorf(part,
+                    "ERR this script cannot pause, so the arguments of '%s' must be the same each "
+                    "time it runs",
+                    part->command->name);
+        return;
+    }
+    while (!node_call_run(part, number, is_inline) && await_core_0(run, part, WAIT_SHARD)) continue;
 }
 
 static void run_local(struct eval_script_run *run, struct eval *part)

@@ -14,6 +14,7 @@
 
 #define RESEND_MS 1000u /* A core under repair drops messages. */
 #define KEPT_MS 2000u
+#define UNUSED_REPLIES_MAX 4u
 #define FREED_COUNT_MAX 256u /* Per iteration. */
 
 /* The calls of one session's current command. */
@@ -23,6 +24,7 @@ struct caller {
     uint64_t session_id, command_count;
     uint64_t used_ms;
     struct buf replies; /* For each call: u64 key_of(), sized reply. */
+    uint32_t reply_count;
     /* The call without a reply. */
     uint64_t key, ticket; /* The ticket is 0 if there is none. */
     uint64_t sent_ms;
@@ -139,11 +141,17 @@ bool node_call_run(struct eval *part, uint32_t number, bool may_restart)
     return false;
 }
 
+bool node_call_diverges(const struct eval *part, uint32_t number)
+{
+    return caller_of(part->core, part->session)->reply_count > number + UNUSED_REPLIES_MAX;
+}
+
 static void receive_reply(struct node_calls *calls, struct reader *reader)
 {
     struct caller *caller = calls != NULL ? find(calls, reader_u64(reader)) : NULL;
     if (caller == NULL || caller->ticket != reader_u64(reader)) return;
     caller->ticket = 0;
+    caller->reply_count++;
     buf_u64(&caller->replies, caller->key);
     buf_sized(&caller->replies, slice_of(reader->at, (uint64_t)(reader->end - reader->at)));
 }

@@ -19,6 +19,8 @@ bool node_call_is_needed(const struct eval *part);
 /* Writes the reply to @part, which is the script's call with this @number. Returns false if it has not arrived yet; an
  * iteration follows when it does. Unless the script @may_restart, the reply is then forgotten. */
 bool node_call_run(struct eval *part, uint32_t number, bool may_restart);
+/* True if the script has restarted several times with other arguments for this call, and may do so forever. */
+bool node_call_diverges(const struct eval *part, uint32_t number);
 
 void node_call_receive(struct core *core, const struct bus_message *message);
 /* Frees the replies of commands that have ended. Call in each iteration. */
