@@ -116,6 +116,12 @@ class NodeState(Case):
         reset = "return {redis.call('slowlog', 'len'), redis.call('slowlog', 'reset'), redis.call('slowlog', 'len')}"
         self.assertEqual(client.call("EVAL", reset, 1, KEYS[1]), [slow_count, "OK", 0])
 
+    def test_a_call_with_random_arguments_ends(self):
+        client = self.connect(self.enterContext(ShardedCluster(1, 3, [0], **PATIENT)).nodes[0])
+        script = "return redis.call('slowlog', 'get', math.random(1e9))"
+        for key in KEYS:
+            self.assertIsInstance(client.call("EVAL", script, 1, key), list)
+
     def test_function_stats_shows_the_function_of_any_shard(self):
         cluster = self.enterContext(ShardedCluster(1, 3, [0], script_time_limit=60_000, **PATIENT))
         client, runner = (self.connect(cluster.nodes[0]) for _ in range(2))
@@ -177,6 +183,17 @@ class Changes(Case):
         self.assertEqual(replies[:3], [version, "OK", []])
         for reply in replies[3], *client.pipeline([("FCALL", "version", 1, key) for key in KEYS]):
             self.assertRegex(str(reply), "Function not found")
+
+    def test_an_aborted_transaction_waits_for_no_shard(self):
+        cluster = self.enterContext(ShardedCluster(3, 1, **PATIENT))
+        first, _, third = cluster.nodes
+        cluster.add_shard(third)
+        cluster.lead(first)
+        client = self.connect(first)
+        third.kill()
+        client.call("WATCH", "watched")
+        first.call("SET", "watched", 1, timeout=PATIENCE)
+        self.assertIsNone(self.transaction(client, ("SCRIPT", "FLUSH"), ("INCR", "count")))
 
     def test_a_transaction_flushes_scripts_wherever_its_keys_are(self):
         client = self.connect(self.split().nodes[2])

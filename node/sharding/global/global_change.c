@@ -141,13 +141,20 @@ static enum readindex_state copy_state(struct core *core, struct session *sessio
     return core->now_ms < change->until_ms ? READINDEX_WAITS : READINDEX_FAILED;
 }
 
+/* An error, or the null reply of a transaction that WATCH has aborted. */
+static bool has_changed_nothing(struct slice reply)
+{
+    return reply.data[0] == '-' || slice_equal(reply, slice_text("*-1\r\n")) ||
+           slice_equal(reply, slice_text("_\r\n"));
+}
+
 bool global_change_run(struct core *core, struct session *session, const struct slice *args,
                        uint32_t count)
 {
     if (session_is_forwarding(session)) return false;
     struct change *change = find_or_start(core, session, args, count);
     if (!has_reply(core, session, change)) return false;
-    const enum readindex_state state = change->reply.data[0] == '-'
+    const enum readindex_state state = has_changed_nothing(buf_slice(&change->reply))
                                            ? READINDEX_OK
                                            : copy_state(core, session, change);
     if (state == READINDEX_WAITS) return false;
