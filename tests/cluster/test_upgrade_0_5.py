@@ -76,6 +76,14 @@ class Sharded(RollingUpgrade):
                 self.expect_transactions()
             load.check(nodes)
 
+    def test_a_scan_beside_a_write_is_rejected_before_anything_is_written(self):
+        new, old, _ = self.start([0], TODAY, RELEASE_0_5, RELEASE_0_5)
+        self.lead(new, old)
+        with new.client(60) as client:
+            replies = client.pipeline([("MULTI",), ("SET", "a", 1), ("DBSIZE",), ("EXEC",), ("GET", "a")])
+        self.assertRegex(str(replies[2]), "until the upgrade is finalized")
+        self.assertIsNone(replies[-1])
+
     def test_every_format_migrates_between_the_releases(self):
         old, new, _ = nodes = self.start([], RELEASE_0_5, TODAY, TODAY)
         self.lead(old, new)

@@ -223,9 +223,11 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
                "command outside MULTI";
     if ((walks && txn->writes) || (writes && txn->walks)) {
         const struct peer *leader = shard_ready(core->shard) ? NULL : leader_peer(core);
-        if (leader != NULL && leader->level < WIRE_LEVEL_FINALIZE)
-            return "ERR a transaction that scans all keys cannot write until the leader is "
-                   "upgraded: send DBSIZE, KEYS or SCAN outside MULTI, or use a script";
+        /* This node does not know the releases of the other shards' leaders. */
+        if (core->shard->is_sharded ? !cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE)
+                                    : leader != NULL && leader->level < WIRE_LEVEL_FINALIZE)
+            return "ERR a transaction that scans all keys cannot write until the upgrade is "
+                   "finalized: send DBSIZE, KEYS or SCAN outside MULTI, or use a script";
     }
     const uint64_t size = size_of_args(args, count);
     if (!txn->is_large && (txn->count >= TXN_COMMANDS_MAX || size_of(txn) + size > TXN_SIZE_MAX ||
