@@ -720,7 +720,8 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
         bool closes = false;
         const char *refusal = routed_refusal(core, session, call, &closes);
         if (refusal != NULL) return reject_routed(session, refusal, closes);
-        if (command->kind == COMMAND_SCRIPT) routed_limit_script(session);
+        if (command->kind == COMMAND_SCRIPT || command->kind == COMMAND_TRANSACTION)
+            routed_limit_script(session);
     }
     if (head->is_wrong_shard)
         return is_client ? core_park(core, session, call) : return_to_origin(session);

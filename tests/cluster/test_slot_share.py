@@ -1,4 +1,4 @@
-"""test_slot_share.py - a restarted node detects the outdated topology of a Cluster client."""
+"""test_slot_share.py - the slots that a master covers for a Cluster client, also with an outdated topology."""
 
 import unittest
 
@@ -46,6 +46,23 @@ class Restart(unittest.TestCase):
             call(first, "CLUSTER", "SLOTS")
             return [call(node, "DBSIZE") for node in (first, second)] == [KEY_COUNT, 0]
         wait_until("each key is counted once", counts_after_reload, PATIENCE)
+
+
+class Transactions(unittest.TestCase):
+    def test_one_without_keys_covers_the_slots_of_its_node(self):
+        cluster = self.enterContext(ShardedCluster(3, 3, [0], **PATIENT))
+        cluster.lead(*cluster.nodes)
+        everywhere = self.enterContext(cluster.nodes[0].client(PATIENCE))
+        everywhere.pipeline([("SET", i, i) for i in range(KEY_COUNT)])
+        for node in cluster.nodes:
+            client = self.enterContext(Client(node.cluster_client_port, PATIENCE))
+            keys = wait_until("the topology is current", lambda client=client: client.call("CLUSTER", "SLOTS") and client.call("KEYS", "*"))
+            before = everywhere.call("DBSIZE")
+            replies = client.pipeline([("MULTI",), ("KEYS", "*"), ("DBSIZE",), ("EVAL", "return redis.call('dbsize')", 0),
+                                       ("KV.ONCE", node.name, 1, "EVAL", "return 7", 0), ("FLUSHDB",), ("EXEC",)])[-1]
+            self.assertEqual([sorted(replies[0]), *replies[1:]], [sorted(keys), len(keys), len(keys), 7, "OK"])
+            self.assertEqual(everywhere.call("DBSIZE"), before - len(keys))
+        self.assertEqual(everywhere.call("DBSIZE"), 0)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@
 #include "node/commands/multi/txn.h"
 #include "node/commands/ranges/query.h"
 #include "node/commands/subcommand.h"
+#include "node/engine/cluster_version.h"
 #include "node/pubsub/feeds/feed.h"
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/bus/shard_status.h"
@@ -165,6 +166,15 @@ static enum router_result to_owner(struct router *router, struct session *sessio
     return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 
+/* For a command without keys on the Cluster port. Release 0.5 limits only scripts. */
+static bool covers_share(const struct core *core, const struct command *command)
+{
+    if (!core->sharding->map->is_split[0]) return false;
+    return command->kind == COMMAND_SCRIPT ||
+           (command->kind == COMMAND_TRANSACTION &&
+            cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE));
+}
+
 static NOINLINE enum router_result to_share(struct router *router, struct session *session,
                                             const struct call *call, struct target target)
 {
@@ -236,8 +246,8 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
         const enum router_result result = router_search_dispatch(router, session, call);
         if (result != ROUTER_DIRECT) return result;
     }
-    if (target.kind == TARGET_DATABASE && command->kind == COMMAND_SCRIPT &&
-        session->mode == CLIENT_MODE_CLUSTER && core->sharding->map->is_split[0])
+    if (target.kind == TARGET_DATABASE && session->mode == CLIENT_MODE_CLUSTER &&
+        covers_share(core, command))
         return to_share(router, session, call, target);
     if (target.kind >= TARGET_SHARDS) {
         if (target.kind == TARGET_SHARDS) return to_shards(router, session, call, target.merge);
