@@ -221,7 +221,13 @@ static struct user *user_of(const struct users *users, struct slice key)
     const struct slice rules = slice_of(end + 1, key.size - PREFIX_SIZE - name.size - 1);
     struct user *user = find(&users->logged, name);
     if (user != NULL && slice_equal(buf_slice(&user->rules), rules)) return user;
-    return read_user(users, name, rules);
+    struct user *changed = read_user(users, name, rules);
+    /* These may have been set while the change was in flight. */
+    if (user != NULL && changed != NULL) {
+        changed->is_dropped = user->is_dropped;
+        changed->is_replaced = user->is_replaced;
+    }
+    return changed;
 }
 
 static void load(struct users *users, const struct keydir *keys)
@@ -332,6 +338,9 @@ void users_put(struct users *users, struct user *user)
     user->is_configured = true;
     (void)table_remove(&users->configured, slice_text(user->name)); /* The user may be new. */
     CHECK(users_table_add(&users->configured, user));
+    /* Otherwise a restart would bring back a revoked password, which no configuration has. */
+    struct user *stored = find(&users->logged, slice_text(user->name));
+    if (stored != NULL) stored->is_replaced = users->has_drops = true;
 }
 
 bool users_remove(struct users *users, struct slice name)
@@ -374,8 +383,14 @@ bool users_propose_drops(struct users *users, struct shard *shard)
         return false;
 
     for (uint32_t i = 0; i < users->logged.count && count < DROPS_MAX; i++) {
-        if (!users->logged.list[i]->is_dropped) continue;
-        users_propose(users, shard, users->logged.list[i], NULL);
+        struct user *stored = users->logged.list[i];
+        const struct user *changed = stored->is_replaced && !stored->is_dropped
+                                         ? find(&users->configured, slice_text(stored->name))
+                                         : NULL;
+        const bool differs = changed != NULL &&
+                             !slice_equal(buf_slice(&changed->rules), buf_slice(&stored->rules));
+        if (!stored->is_dropped && !differs) continue;
+        users_propose(users, shard, stored, changed);
         count++;
     }
     users->has_drops = count > 0;

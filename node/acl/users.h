@@ -14,7 +14,8 @@
  *
  * In redis-server mode, as in Redis, there is one list of users: `configured`. Commands change it, and only aclfile
  * keeps it. The log may still have users, from release 0.5 or from kvnode. The list starts with a copy of these
- * *stored* users, so that nobody is locked out and no password is lost, until a command drops them. */
+ * *stored* users, so that nobody is locked out and no password is lost, until a command drops them. A change of
+ * such a user is stored too. */
 #ifndef KV_ACL_USERS_H
 #define KV_ACL_USERS_H
 
@@ -42,7 +43,7 @@ struct users {
     struct users_table logged, configured;
     bool is_partial;         /* Only core 0 has the `configured` users. */
     bool is_single;          /* Redis-server mode. */
-    bool has_drops;          /* A user in `logged` may have is_dropped set. */
+    bool has_drops;          /* A user in `logged` may have is_dropped or is_replaced set. */
     uint64_t drop_batch;     /* The last batch that has deleted such users. */
     struct user *open;       /* The default user, while the log has no user of that name. */
     uint64_t version;        /* Version of `logged`, or USERS_ANY_VERSION. */

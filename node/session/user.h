@@ -43,6 +43,7 @@ struct user {
     /* The ACL version (users.h) that created the user; 0 for default and for users from this node's options. */
     uint64_t created_version;
     bool is_configured; /* The user is defined in this node's options. */
+    bool is_replaced;   /* The log is to get the configured user of this name instead. */
     bool is_dropped;    /* It is to be deleted from the log (users_drop_stored()). */
     bool is_on;
     bool is_nopass;

@@ -226,6 +226,21 @@ class StoredUsers(UsersCase):
         self.connect(server, "app", "stored").call("ACL", "SETUSER", "default", "nopass")
         self.assertEqual(self.restart(server, *self.flags).call("PING"), "PONG")
 
+    def test_their_changes_are_stored(self):
+        server = self.start(*self.flags)
+        clients = [self.connect(server, "root") for _ in range(2)]
+        for client, command in zip(clients, (("SETUSER", 7, "+get"), ("DELUSER", 7))):
+            client.send("ACL", *command)
+        self.assertEqual([client.read() for client in clients], ["OK", 1])
+        clients[0].pipeline([("CONFIG", "SET", "requirepass", "new"), ("ACL", "SETUSER", "gone", "off"),
+                             ("ACL", "SETUSER", "app", "resetpass", ">changed"), ("ACL", "SETUSER", "unsaved")])
+        server.kill()
+        server = self.start(*self.flags)
+        for credentials in ("root",), ("gone", "stored"), ("app", "stored"), (7, "stored"):
+            self.assert_denied(server, *credentials)
+        self.connect(server, "app", "changed")
+        self.assertNotIn(b"unsaved", self.connect(server, "new").call("ACL", "USERS"))
+
     def test_save_moves_them_to_the_file(self):
         flags = (*self.flags, "--aclfile", self.acl_file(""))
         server = self.start(*flags)
