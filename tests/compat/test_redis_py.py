@@ -270,8 +270,8 @@ class RedisPy(unittest.TestCase):
                     pubsub.psubscribe("__keyevent@0__:*")
                     self.assertIsNotNone(pubsub.get_message(timeout=5))
                     writer.set("k", "v", px=50)
-                    self.assertEqual(["__keyevent@0__:set", "__keyevent@0__:expired"],
-                                     [message[2] for message in self.messages(pubsub, 2)])
+                    self.assertEqual([f"__keyevent@0__:{event}" for event in ("set", "expire", "expired")],
+                                     [message[2] for message in self.messages(pubsub, 3)])
                 self.assertTrue(client.config_set("notify-keyspace-events", ""))
                 writer.close()
 
