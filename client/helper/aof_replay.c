@@ -22,6 +22,7 @@
 struct replayer {
     struct ctl *ctl;
     struct ctl_args *args;
+    char *const *renames;
     int socket;
     const char *path;                   /* Of the current file. */
     struct buf requests, replies;       /* Of the current batch. */
@@ -89,6 +90,9 @@ static void add(struct replayer *replayer, struct aof_reader *reader)
 {
     struct slice *args = reader->parser.args;
     const struct slice name = args[0];
+    for (char *const *pair = replayer->renames; *pair != NULL; pair += 2) {
+        if (name.size > 0 && slice_equal_fold(name, pair[1])) args[0] = slice_text(pair[0]);
+    }
     const uint32_t count = aof_translate(args, reader->parser.arg_count);
     if (count == 0) return;
     replayer->names[replayer->count++] = name;
@@ -216,17 +220,17 @@ static enum ctl_exit replay_parts(struct replayer *replayer, struct slice manife
 }
 
 enum ctl_exit aof_replay(struct ctl *ctl, struct ctl_args *args, const char *directory,
-                         const char *name)
+                         const char *name, char *const *renames)
 {
     char path[PATH_MAX];
     struct slice manifest;
-    struct replayer replayer = {.ctl = ctl, .args = args, .path = path};
+    struct replayer replayer = {.ctl = ctl, .args = args, .renames = renames, .path = path};
     enum ctl_exit exit;
     (void)snprintf(path, sizeof path, "./%s/%s.manifest", directory, name);
-    if (map(path, &manifest)) {
+    if (directory[0] != 0 && map(path, &manifest)) {
         exit = replay_parts(&replayer, manifest, directory);
         unmap(manifest);
-    } else if (errno == ENOENT) {
+    } else if (directory[0] == 0 || errno == ENOENT) {
         (void)snprintf(path, sizeof path, "./%s", name);
         exit = replay_file(&replayer, path, true);
     } else {

@@ -8,8 +8,9 @@
 #include "client/kvctl/ctl.h"
 
 /* Loads the parts that @directory/@name.manifest lists, or else the file @name. As in Redis, an incomplete command or
- * transaction at the very end is dropped. Any other problem is an error, which is reported. Changes @args. */
+ * transaction at the very end is dropped. Any other problem is an error, which is reported. Changes @args.
+ * @renames has pairs of a command and its new name, and ends with NULL. */
 enum ctl_exit aof_replay(struct ctl *ctl, struct ctl_args *args, const char *directory,
-                         const char *name);
+                         const char *name, char *const *renames);
 
 #endif

@@ -147,7 +147,8 @@ static enum ctl_exit run(struct ctl *ctl, struct ctl_args *args, int count, char
         return ctl_flush(ctl, ctl_export_functions(ctl));
     if (count == 3 && streq(words[0], "save")) return save(ctl, args, words[1], words[2]);
     if (count == 2 && streq(words[0], "load")) return load(ctl, args, words[1]);
-    if (count == 3 && streq(words[0], "replay")) return aof_replay(ctl, args, words[1], words[2]);
+    if (count >= 3 && count % 2 == 1 && streq(words[0], "replay"))
+        return aof_replay(ctl, args, words[1], words[2], words + 3);
     return ctl_complain(ctl, CTL_USAGE, "usage", "unknown arguments for " HELPER_NAME);
 }
 

@@ -121,7 +121,7 @@ struct metrics_node {
     const char *rdb_status;
     uint64_t rdb_changes, rdb_saved_s, rdb_saves;
     int64_t rdb_last_duration_s, rdb_current_duration_s;
-    bool is_saving;
+    bool is_saving, is_appendonly;
     uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_io_threads, is_cpu_starved, is_polling;
     uint64_t input_size, output_size;

@@ -28,6 +28,7 @@
 #include "node/replication/repair/repair_records.h"
 #include "node/replication/role.h"
 #include "node/runtime/context.h"
+#include "node/runtime/saves.h"
 #include "node/session/sessions.h"
 #include "raft/lease.h"
 #include "storage/base/mem.h"
@@ -171,6 +172,7 @@ static void collect_saves(const struct core *core, struct metrics_node *node)
     node->rdb_changes = status.change_count;
     node->rdb_saved_s = status.saved_s;
     node->rdb_saves = status.save_count;
+    node->is_appendonly = core->net->saves == NULL || core->net->saves->is_appendonly;
     node->is_saving = status.is_in_progress;
     node->rdb_last_duration_s = status.last_duration_s;
     node->rdb_current_duration_s = status.current_duration_s;

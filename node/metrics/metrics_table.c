@@ -191,8 +191,9 @@ static const struct metric persistence[] = {
     {GAUGE(.info = "loading", NODE(is_installing),
            .help = "1 while this node is installing a snapshot from another node, or reloading its "
                    "data.")},
-    {GAUGE(.info = "aof_enabled", .text = "1",
-           .help = "Always 1. Every write is on disk before it is acknowledged.")},
+    {GAUGE(.info = "aof_enabled", NODE(is_appendonly),
+           .help = "1, unless `appendonly` is `no` in redis-server mode. Every write is on disk "
+                   "before it is acknowledged in any case.")},
     {TEXT(.info = "aof_last_write_status", NODE(disk_status),
           .help = "`err` while this node's disk is full, otherwise `ok`.")},
     {GAUGE(.info = "aof_current_size", BYTES, FILES(disk_size), .help = "Same as `disk_bytes`.")},

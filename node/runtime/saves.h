@@ -21,7 +21,12 @@ enum saves_kind {
 struct saves {
     enum saves_kind requested; /* The core raises it, and the host clears it. */
     bool is_rewrite_requested; /* Likewise, for BGREWRITEAOF. */
+    /* The session of the last BGSAVE, and the position in its output where the reply begins. That may be the reply
+     * to EXEC, and the save waits for it. */
+    uint64_t session, position;
     /* Written by the host. */
+    bool is_stopping;   /* Further requests must wait, as writes do. */
+    bool is_appendonly; /* The parameter appendonly. */
     enum saves_kind running;
     uint64_t begun_count;         /* The number of the last save that began. */
     uint64_t ended_number;        /* Of the last one that succeeded or failed. */

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Redis' files in redis-server mode: saving the RDB file, and loading it or an append-only file at startup."""
 
+import contextlib
 import os
 import pathlib
 import shutil
@@ -96,6 +97,31 @@ class Saving(FilesCase):
                 count = client.call("INCR", "count")
         server.wait_exit()
         self.assertEqual(self.saved()[0, b"count"][0], b"%d" % count)
+
+    def test_bgsave_includes_its_large_transaction(self):
+        server, value = self.start(*NO_SAVE), os.urandom(900_000)
+        with Client(server.port, 60) as client:
+            client.pipeline([("MULTI",), *[("SET", n, value) for n in range(40)], ("BGSAVE",), ("SET", "last", "MARK"), ("EXEC",)])
+        wait_until("the save ends", lambda: persistence(server)["rdb_saves"] == "1", 60)
+        self.assertIn(b"\x04last\x04MARK", self.dump.read_bytes())
+
+    def test_clients_cannot_delay_a_stop(self):
+        server = self.start()
+        server.call("SET", "a", "saved")
+        savers = [self.enterContext(Client(server.port, 60)) for _ in range(2)]
+        blocked, endless, other = (self.enterContext(Client(server.port, 60)) for _ in range(3))
+        blocked.send("BLPOP", "list", 0)
+        endless.send("EVAL", "while true do end", 0)
+        for saver in savers:
+            saver.send_raw(Client.encode(("SAVE",)) * 5000)
+        savers[0].read()
+        server.process.terminate()
+        acknowledged = 0
+        with contextlib.suppress(Lost, harness.Unsent):
+            for _ in range(1_000_000):
+                acknowledged = other.pipeline([("CLIENT", "UNPAUSE"), ("INCR", "count")])[1]
+        server.wait_exit()
+        self.assertGreaterEqual(int(self.saved().get((0, b"count"), [0])[0]), acknowledged)
 
     def test_a_stop_saves_only_where_redis_would(self):
         for flags in (NO_SAVE, ("--shutdown-on-sigterm", "nosave")):
@@ -411,6 +437,63 @@ class AppendOnly(FilesCase):
             with self.redis(release, "--appendonly", "yes") as redis:
                 self.assertEqual(redis.call("INCR", "starts"), count := count + 1)
 
+    def test_a_stop_hands_over_while_keys_expire_or_with_shards(self):
+        for has_shards in False, True:
+            server = self.start(*ONLY_AOF)
+            if has_shards:
+                subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{server.port}", "shard", "add"],
+                               check=True, capture_output=True, timeout=60)
+            with Client(server.port, 60) as client:
+                client.pipeline([("SET", n, 1, "PX", 1 + 5 * n) for n in range(3000)] + [("SET", "last", b"stop %d" % has_shards)])
+            server.stop()
+            self.assertEqual(server.log.read_text().count("DB saved on disk"), 1)
+            self.assertEqual((self.dir / "appendonly.aof").read_bytes(), self.dump.read_bytes())
+            self.assertEqual(list(self.dir.glob("appendonlydir/*")), [])
+            self.assertIn(b"stop %d" % has_shards, self.dump.read_bytes())
+
+    def test_a_single_file_is_restored_beside_the_placeholder(self):
+        server = self.start(*ONLY_AOF)
+        server.call("SET", "a", "restored")
+        server.stop()
+        backup = (self.dir / "appendonly.aof").read_bytes()
+        server = self.start(*ONLY_AOF)
+        server.call("SET", "a", "later")
+        server.kill()
+        (self.dir / "appendonly.aof").write_bytes(backup)
+        (self.dir / "flashkv-data").rename(self.top / "moved")
+        self.dump.unlink()
+        self.assertEqual(self.start(*ONLY_AOF).call("GET", "a"), b"restored")
+
+    def test_renamed_commands_are_replayed(self):
+        flags = (*ONLY_AOF, "--rename-command", "FLUSHDB", "erase", "--rename-command", "KEYS", "")
+        with self.redis(None, *flags) as redis:
+            for command in ("SET", "erased", 1), ("ERASE",), ("SET", "kept", 1):
+                redis.call(*command)
+            redis.kill()
+        self.assertEqual(self.start(*flags).call("SCAN", 0)[1], [b"kept"])
+
+    def test_a_run_without_appendonly_keeps_the_file_current(self):
+        for name, flags in ("a", ONLY_AOF), ("b", ()):
+            server = self.start(*flags)
+            self.assertEqual(persistence(server)["aof_enabled"], "1" if flags else "0")
+            server.call("SET", name, 1)
+            server.stop()
+        with self.redis(None, *ONLY_AOF) as redis:
+            self.assertEqual(redis.call("DBSIZE"), 2)
+
+    def test_a_stop_fails_if_an_outdated_file_cannot_be_moved(self):
+        with self.redis(None, *ONLY_AOF) as redis:
+            redis.call("SET", "old", 1)
+            redis.kill()
+        self.drop_privileges()
+        (self.dir / "appendonlydir").chmod(0o555)
+        self.addCleanup((self.dir / "appendonlydir").chmod, 0o755)
+        server = self.start(*ONLY_AOF)
+        server.call("SET", "new", 1)
+        server.process.terminate()
+        self.assertEqual(server.process.wait(30), 3)
+        self.assertEqual(self.start(*ONLY_AOF).call("DBSIZE"), 2)
+
     def test_only_an_incomplete_end_is_tolerated(self):
         self.place(key="in the preamble")
         whole = self.dump.read_bytes() + b"#TS:1\r\n" + Client.encode(["SET", "a", 1])
@@ -545,17 +628,33 @@ class Invariants(FilesCase):
             server.call("SAVE")
             shutil.copy2(self.dump, backup)
             server.call("SET", "junk", 1)
+            if script.startswith("cp"):
+                server.shutdown("NOSAVE")
+                server.wait_exit()
             server.kill()
             subprocess.run(script, shell=True, cwd=self.dir, check=True)
             self.assertEqual(self.keys(), "good", script)
 
     def test_a_change_of_attributes_is_no_restore(self):
-        for count, script in enumerate(("true", "chown -R $(id -u) .", "chmod 400 dump.rdb", "ln dump.rdb link"), 1):
+        for count, script in enumerate(("true", "chown -R $(id -u) .", "chmod 400 dump.rdb", "ln dump.rdb link",
+                                        "chown $(id -u) dump.rdb", "ln dump.rdb other && rm other"), 1):
             server = self.start()
             server.call("SAVE")
             server.call("INCR", "count")
             server.kill()
             subprocess.run(script, shell=True, cwd=self.dir, check=True)
+            server = self.start()
+            self.assertEqual(int(server.call("GET", "count")), count, script)
+            self.assertRegex(server.log.read_text(), "dump.rdb is not loaded.*touch it")
+            server.kill()
+
+    def test_a_backup_job_before_a_crash_is_no_restore(self):
+        for count, script in enumerate(("touch dump.rdb", "gzip dump.rdb && gunzip dump.rdb.gz"), 1):
+            server = self.start()
+            server.call("SAVE")
+            subprocess.run(f"{script} && sleep 0.05", shell=True, cwd=self.dir, check=True)
+            server.call("INCR", "count")
+            server.kill()
             server = self.start()
             self.assertEqual(int(server.call("GET", "count")), count, script)
             self.assertRegex(server.log.read_text(), "dump.rdb is not loaded.*touch it")

@@ -8,8 +8,10 @@
 #include "node/commands/within.h"
 #include "node/runtime/context.h"
 #include "node/server/commands/cmd_client_peers.h"
+#include "node/server/commands/cmd_discovery.h"
 #include "node/session/probe.h"
 #include "node/session/sessions.h"
+#include "node/sharding/router/router.h"
 #include "node/transactions/scripting/cmd_script.h"
 
 static void pause_here(struct core *core, uint64_t ms, bool is_all)
@@ -20,20 +22,6 @@ static void pause_here(struct core *core, uint64_t ms, bool is_all)
     if (until_ms > pause->until_ms) pause->until_ms = until_ms;
     core->filters |= FILTER_PAUSE;
     pause->is_all = pause->is_all || is_all;
-}
-
-void cmd_pause_writes(struct core *core)
-{
-    pause_here(core, INT64_MAX, false);
-}
-
-void cmd_pause_close_clients(struct core *core)
-{
-    LIST_EACH(struct session, session, &core->sessions->all, all) {
-        if (session->head.wait != WAIT_CLIENT_PAUSE) continue;
-        session->closing = true;
-        sessions_mark_dirty(core, session);
-    }
 }
 
 static void begin_pause(struct eval *eval, uint64_t ms, bool is_all)
@@ -78,6 +66,7 @@ void cmd_client_pause(struct eval *eval)
 
 static void end_pause(struct core *core)
 {
+    if (core->pause->is_final) return;
     *core->pause = (struct cmd_pause){0};
     core->filters &= (uint8_t)~FILTER_PAUSE;
     core->more = true;
@@ -145,13 +134,18 @@ static bool any_writes(struct core *core, struct session *session, const struct 
     return found;
 }
 
+static bool is_internal(const struct session *session)
+{
+    return probe_owns(session) || login_is_helper(session);
+}
+
 bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
                       const struct slice *args, uint32_t count)
 {
     const struct cmd_pause *pause = core->pause;
     if (session_is_proxy(session) || session_is_upstream(session) || has_begun(&session->head))
         return false;
-    if (probe_owns(session) || login_is_helper(session)) return false;
+    if (is_internal(session)) return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
     /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */
     if (traits_is_internal(command) && session->id == pause->session &&
@@ -163,4 +157,43 @@ bool cmd_pause_delays(struct core *core, struct session *session, const struct c
                (subcommand_flags(command, args, count) & SUBCOMMAND_UNPAUSES) == 0;
     }
     return !txn_is_open(session) && any_writes(core, session, command, args, count);
+}
+
+/* ---- before a stop ---------------------------------------------------------------------------------------------- */
+
+void cmd_pause_writes(struct core *core)
+{
+    pause_here(core, INT64_MAX, false);
+    core->pause->is_final = true;
+    router_recall(core);
+}
+
+static bool is_in_progress(const struct session *session)
+{
+    return session->kind == SESSION_CLIENT && !is_internal(session) &&
+           (session->wait_count > 0 || session_awaits_replies(session) ||
+            has_begun(&session->head));
+}
+
+bool cmd_pause_drain(struct core *core, bool is_overdue)
+{
+    CHECK(core->pause->is_final);
+    LIST_EACH(const struct session, session, &core->sessions->all, all) {
+        if (!is_overdue && is_in_progress(session) && session->head.blocked == NULL) return false;
+    }
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        /* Another shard may have the socket of a routed client. */
+        const bool is_routed = session->route != NULL && !session->closing && !is_internal(session);
+        if (is_in_progress(session) || is_routed) cmd_client_close(core, session);
+    }
+    return true;
+}
+
+void cmd_pause_close_clients(struct core *core)
+{
+    LIST_EACH(struct session, session, &core->sessions->all, all) {
+        if (session->head.wait != WAIT_CLIENT_PAUSE) continue;
+        session->closing = true;
+        sessions_mark_dirty(core, session);
+    }
 }

@@ -39,6 +39,7 @@ static enum err save_and_wait(struct eval *eval, char *message)
     if (*ticket == 0) {
         /* The file must include this client's earlier writes. */
         if (eval_defer_local(eval, session->wait_count > 0, WAIT_PIPELINE)) return ERR_AGAIN;
+        if (eval_defer_local(eval, saves->is_stopping, WAIT_CLIENT_PAUSE)) return ERR_AGAIN;
         if (!try_save(eval->core->net, message)) return ERR_IO;
         *ticket = saves_request(saves, SAVES_FOREGROUND);
     }
@@ -71,8 +72,16 @@ void cmd_bgsave(struct eval *eval)
         eval_error(eval, IN_PROGRESS);
         return;
     }
+    if (saves != NULL && saves->is_stopping) {
+        eval_error(eval, "ERR the server is shutting down");
+        return;
+    }
     if (!save(eval)) return;
-    if (saves != NULL) (void)saves_request(saves, SAVES_BACKGROUND); /* Nobody waits for it. */
+    if (saves != NULL) {
+        (void)saves_request(saves, SAVES_BACKGROUND); /* Nobody waits for it. */
+        saves->session = eval->session->id;
+        saves->position = session_end(eval->session);
+    }
     resp_put_simple(eval->out, "Background saving started"); /* Clients compare this text. */
 }
 

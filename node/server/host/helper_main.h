@@ -5,7 +5,9 @@
  *     functions FORM           the same with only the function libraries, which is no backup
  *     save FILE FORMAT         writes and fsyncs FILE; FORMAT is as for kvctl export
  *     load FILE                imports an RDB file
- *     replay DIRECTORY FILE    imports Redis' append-only file FILE, whose parts may be in DIRECTORY
+ *     replay DIRECTORY FILE [COMMAND NAME]...
+ *                              imports Redis' append-only file FILE, whose parts may be in DIRECTORY unless that is
+ *                              empty. It may call each COMMAND by another NAME (rename-command)
  *
  * FORM is `unsized`, or `sized` to put "$SIZE\r\n" in front. It exits with 0 only if it has copied everything. */
 #ifndef KV_SERVER_HOST_HELPER_MAIN_H

@@ -20,7 +20,6 @@
 
 #define OWN_FILE "/proc/self/exe"
 #define FOLDER "helper"
-#define ARGUMENTS_MAX 4u
 #define PREFIX "kvctl: "
 #define NOTE "note: "
 
@@ -185,15 +184,7 @@ static char **environment_with(char *tmpdir)
 static int spawn(struct host_helper *helper, const char *const *arguments, const int files[4])
 {
     char tmpdir[CONFIG_PATH_MAX + 32];
-    const char *argv[ARGUMENTS_MAX + 2] = {HELPER_NAME};
-    char *const *writable = NULL; /* posix_spawn() changes nothing. */
-    const char *const *constant = argv;
     posix_spawn_file_actions_t actions;
-    for (uint32_t i = 0; arguments[i] != NULL; i++) {
-        CHECK(i < ARGUMENTS_MAX);
-        argv[i + 1] = arguments[i];
-    }
-    memcpy((void *)&writable, (const void *)&constant, sizeof writable);
     (void)snprintf(tmpdir, sizeof tmpdir, "TMPDIR=%s/" FOLDER, helper->net->config->data);
     (void)signal(SIGCHLD, SIG_DFL); /* If the node's parent ignores it, the exit code is lost. */
 
@@ -202,11 +193,20 @@ static int spawn(struct host_helper *helper, const char *const *arguments, const
     for (int i = 0; i < 4 && code == 0; i++) {
         if (files[i] >= 0) code = posix_spawn_file_actions_adddup2(&actions, files[i], i);
     }
+    struct buf argv = {0};
+    const char *const name = HELPER_NAME;
+    buf_append(&argv, (const void *)&name, sizeof name);
+    do {
+        buf_append(&argv, (const void *)arguments, sizeof *arguments);
+    } while (*arguments++ != NULL);
     char **environment = environment_with(tmpdir);
     const uint64_t begun_ns = uv_hrtime();
-    if (code == 0) code = posix_spawn(&helper->pid, program, &actions, NULL, writable, environment);
+    if (code == 0)
+        code = posix_spawn(&helper->pid, program, &actions, NULL, (char **)(void *)argv.data,
+                           environment);
     if (code == 0) host_process_note_spawn((uv_hrtime() - begun_ns) / 1000);
     mem_free((void *)environment);
+    buf_close(&argv);
     (void)posix_spawn_file_actions_destroy(&actions);
     return code;
 }

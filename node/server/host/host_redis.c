@@ -244,7 +244,7 @@ enum err host_redis_start(struct host_redis *redis, struct host_net *net, struct
     save->saves.saved_s = core->started_wall_ms / 1000;
     net->net.saves = &save->saves;
     host_redis_files_clean();
-    save->was_appendonly = redis->conf.appendonly;
+    save->saves.is_appendonly = save->was_appendonly = redis->conf.appendonly;
     if (!redis->data.is_temporary && record_start(redis, message) != OK) return ERR_IO;
     redis->data.is_unused = false;
     core_reset_options(core, &redis->budget);
@@ -306,6 +306,9 @@ void host_redis_stop(struct host_redis *redis)
                         strerror(errno));
         redis->is_stop_incomplete = true;
     }
+    /* After a failure, the next start says how to return to the file. */
+    if (redis->is_adopted && !redis->is_file_current && redis->stop == NET_SHUTDOWN_NOSAVE)
+        (void)host_redis_files_note_discarded(&redis->conf);
     host_redis_data_close(&redis->data);
     host_daemon_stop(&redis->daemon);
 }

@@ -199,16 +199,18 @@ static enum err choose_aof(const struct redis_conf *conf, const struct host_redi
     return OK;
 }
 
-/* The time of the last change to a file in the directory @data. */
+/* The time of the last change to the log of the directory @data. */
 static uint64_t last_write_ns(const char *data)
 {
+    char path[CONFIG_PATH_MAX + 16];
     uint64_t last_ns = 0;
-    DIR *dir = opendir(data);
+    (void)snprintf(path, sizeof path, "%s/shard-0000", data);
+    DIR *dir = opendir(path);
     if (dir == NULL) return UINT64_MAX;
     for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
         struct stat status;
-        if (fstatat(dirfd(dir), entry->d_name, &status, 0) != 0 || !S_ISREG(status.st_mode) ||
-            strcmp(entry->d_name, "LOCK") == 0)
+        if (strstr(entry->d_name, ".log") == NULL ||
+            fstatat(dirfd(dir), entry->d_name, &status, 0) != 0)
             continue;
         const uint64_t ns = (uint64_t)status.st_mtim.tv_sec * 1000000000u +
                             (uint64_t)status.st_mtim.tv_nsec;
@@ -216,6 +218,22 @@ static uint64_t last_write_ns(const char *data)
     }
     (void)closedir(dir);
     return last_ns;
+}
+
+/* Whether the last saved file has been put back, to undo the later writes. After a crash, a backup job may as well have
+ * moved or compressed it for a moment, unless that was after the last write. */
+static bool is_put_back(const struct dump *dump, const char *data)
+{
+    const struct host_redis_record *record = &dump->record;
+    if (is_known(dump))
+        return !record->is_current && host_redis_record_is_rewritten(record, &dump->file);
+    return record->is_current || record->is_discarded ||
+           dump->file.changed_ns >= last_write_ns(data);
+}
+
+static bool is_last_saved(const struct dump *dump)
+{
+    return is_file(&dump->file, &dump->record.files[0]);
 }
 
 static bool is_empty_file(const char *path)
@@ -226,12 +244,12 @@ static bool is_empty_file(const char *path)
 
 static void explain_unloaded(const struct redis_conf *conf, const struct dump *dump)
 {
-    if (is_foreign(dump)) {
+    if (is_foreign(dump) && conf->appendonly) {
         host_log_printf(2, "redis_data",
                         "%s is not loaded, because appendonly is yes: to restore it, start "
                         "once with --appendonly no",
                         conf->dbfilename);
-    } else if (is_known(dump) && !dump->record.is_current &&
+    } else if (dump->file.size > 0 && !dump->record.is_current &&
                dump->file.origin != HOST_REDIS_IGNORED) {
         host_log_printf(2, "redis_data",
                         "%s is not loaded, because the data may have later writes: to return to "
@@ -276,10 +294,9 @@ enum err host_redis_files_choose(const struct redis_conf *conf, const char *data
             "cannot load %s, and no data was changed: it is empty; restore it, or delete it",
             conf->dbfilename);
     }
-    const bool is_put_back = data != NULL && is_known(&dump) && !dump.record.is_current &&
-                             host_redis_record_is_rewritten(&dump.record, &dump.file,
-                                                            last_write_ns(data));
-    if (data != NULL ? is_foreign(&dump) || is_put_back : dump.file.size > 0)
+    if (data == NULL           ? dump.file.size > 0
+        : is_last_saved(&dump) ? is_put_back(&dump, data)
+                               : is_foreign(&dump))
         *load = HOST_REDIS_LOAD_RDB;
     if (*load == HOST_REDIS_LOAD_NOTHING) explain_unloaded(conf, &dump);
     return OK;
@@ -309,7 +326,7 @@ bool host_redis_files_adopt(const struct redis_conf *conf, enum host_redis_load 
     const struct aof aof = inspect_aof(conf, record);
 
     /* The guard comes first, so that Redis cannot start empty in between. A full disk gets a second try below. */
-    if (aof.is_own && conf->appendonly) (void)host_redis_aof_guard(conf, mode);
+    if (aof.is_own) (void)host_redis_aof_guard(conf, mode);
     const bool is_deleted = aof.is_own && unlink(conf->appendfilename) == 0 && sync_dir();
     const bool is_aof_outdated = aof.file.size > 0 && !is_deleted &&
                                  (load == HOST_REDIS_LOAD_AOF ||
@@ -340,9 +357,9 @@ bool host_redis_files_adopt(const struct redis_conf *conf, enum host_redis_load 
         record->files[0] = dump.file;
         record->files[1] = (struct host_redis_file){0};
     }
-    record->is_current = false;
+    record->is_current = record->is_discarded = false;
     if (is_aof_outdated && !set_aof_aside(conf, record, &aof)) return unlock(lock, false);
-    if (conf->appendonly) guard(conf, mode);
+    if (conf->appendonly || aof.is_own) guard(conf, mode);
     /* If the first write has succeeded, the record is safe, and the start must not fail any more. */
     return unlock(lock, host_redis_record_write(conf->dbfilename, record) || is_aof_outdated);
 }
@@ -477,9 +494,27 @@ bool host_redis_files_finish(const struct redis_conf *conf, mode_t mode)
     const struct aof aof = inspect_aof(conf, &dump.record);
     const bool is_free = (aof.file.size == 0 || aof.is_own) && aof.writer[0] == 0 &&
                          !aof.guard.is_held && !host_redis_aof_is_in_use(conf);
-    if (is_free && conf->appendonly && conf->config->encryption_key_file[0] == 0)
-        return unlock(lock, leave_aof(conf, &dump.record, mode));
+    /* Redis may return with `appendonly yes` even if this run had `no`. */
+    const bool needs_aof = (conf->appendonly || aof.guard.dbfilename[0] != 0) &&
+                           conf->config->encryption_key_file[0] == 0;
+    if (needs_aof && dump.record.ignores_aof && aof.is_known && !host_redis_aof_is_in_use(conf)) {
+        errno = EACCES; /* The outdated file could not be moved, and Redis would load it. */
+        return unlock(lock, false);
+    }
+    if (is_free && needs_aof) return unlock(lock, leave_aof(conf, &dump.record, mode));
     if (is_free && !conf->appendonly && !host_redis_aof_remove_guard(conf))
         return unlock(lock, false);
     return unlock(lock, host_redis_record_write(conf->dbfilename, &dump.record));
+}
+
+bool host_redis_files_note_discarded(const struct redis_conf *conf)
+{
+    struct host_redis_record record;
+    const int lock = host_redis_data_lock();
+    if (lock < 0) return false;
+    host_redis_record_read(conf->dbfilename, &record);
+    /* Writing the record would hide a copy of the volume, or a change of its attributes. */
+    if (!record.is_untouched || record.is_copied) return unlock(lock, true);
+    record.is_discarded = true;
+    return unlock(lock, host_redis_record_write(conf->dbfilename, &record));
 }

@@ -48,5 +48,7 @@ bool host_redis_files_retire(const struct redis_conf *conf);
 /* At a clean stop: records that the RDB file has all writes. With `appendonly yes`, Redis would ignore that file and
  * start empty, so a copy becomes the append-only file until the next start. */
 bool host_redis_files_finish(const struct redis_conf *conf, mode_t mode);
+/* At a clean stop with NOSAVE. */
+bool host_redis_files_note_discarded(const struct redis_conf *conf);
 
 #endif

@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "node/config/redis_renames.h"
 #include "node/engine/shard.h"
 #include "node/metrics/trends.h"
 #include "node/runtime/context.h"
@@ -16,6 +17,7 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_loop.h"
 #include "node/server/host/host_redis.h"
+#include "node/server/host/host_redis_aof.h"
 #include "node/server/host/host_signal.h"
 #include "node/server/host/host_tree.h"
 #include "storage/base/check.h"
@@ -33,18 +35,43 @@ void host_redis_load_fail(const struct host_redis_loader *loader, const char *me
     _exit(EXIT_BAD_CONFIG);
 }
 
+static void add_argument(struct buf *arguments, const void *text)
+{
+    buf_append(arguments, (const void *)&text, sizeof text);
+}
+
+static void start_helper(struct host_redis_loader *loader, struct host_net *net)
+{
+    const struct redis_conf *conf = loader->conf;
+    struct buf arguments = {0};
+    if (loader->load == HOST_REDIS_LOAD_RDB) {
+        add_argument(&arguments, "load");
+        add_argument(&arguments, conf->dbfilename);
+    } else {
+        const bool has_guard = host_redis_aof_find_guard(conf).dbfilename[0] != 0;
+        add_argument(&arguments, "replay");
+        add_argument(&arguments, has_guard ? "" : conf->appenddirname);
+        add_argument(&arguments, conf->appendfilename);
+        struct slice rest = buf_slice(&conf->renames);
+        for (struct redis_rename rename; redis_renames_next(&rest, &rename);) {
+            add_argument(&arguments, rename.original.data);
+            add_argument(&arguments, rename.name.data);
+        }
+    }
+    add_argument(&arguments, NULL);
+    /* See has_succeeded. */
+    (void)host_helper_start(&loader->helper, net, (const char *const *)(void *)arguments.data, -1);
+    buf_close(&arguments);
+}
+
 bool host_redis_load_turn(struct host_redis_loader *loader, struct host_net *net)
 {
     char reason[64];
-    const struct redis_conf *conf = loader->conf;
     struct core *core = net->core;
     if (!loader->is_started) {
-        const char *const rdb[] = {"load", conf->dbfilename, NULL};
-        const char *const aof[] = {"replay", conf->appenddirname, conf->appendfilename, NULL};
         if (!core_serving(core, reason)) return false;
         loader->is_started = true;
-        (void)host_helper_start(&loader->helper, net,
-                                loader->load == HOST_REDIS_LOAD_RDB ? rdb : aof, -1);
+        start_helper(loader, net);
     }
     if (loader->helper.pid != 0) return false;
     if (!loader->helper.has_succeeded) host_redis_load_fail(loader, loader->helper.message);

@@ -17,7 +17,7 @@
 #define CHECKSUM_MAGIC "REDIS0005" /* Earlier versions have no checksum. */
 #define NS_PER_S 1000000000u
 /* The stored form: the fields of the struct as u64, and their hash. */
-#define FIELD_COUNT 45u
+#define FIELD_COUNT 46u
 #define STORED_SIZE ((FIELD_COUNT + 1) * 8u)
 
 STATIC_CHECK(offsetof(struct host_redis_record, exists) == FIELD_COUNT * 8, "all are u64");
@@ -30,6 +30,16 @@ static uint64_t modified_ns_of(const struct stat *status)
 static uint64_t changed_ns_of(const struct stat *status)
 {
     return (uint64_t)status->st_ctim.tv_sec * NS_PER_S + (uint64_t)status->st_ctim.tv_nsec;
+}
+
+/* 0: the file system does not record it. */
+static uint64_t created_ns_of(int handle)
+{
+    struct statx status;
+    if (statx(handle, "", AT_EMPTY_PATH, STATX_BTIME, &status) != 0 ||
+        (status.stx_mask & STATX_BTIME) == 0)
+        return 0;
+    return (uint64_t)status.stx_btime.tv_sec * NS_PER_S + status.stx_btime.tv_nsec;
 }
 
 /* 0: it is missing. */
@@ -81,7 +91,7 @@ bool host_redis_record_identify(const char *path, struct host_redis_file *file)
     if (ok && S_ISREG(status.st_mode)) {
         file->size = (uint64_t)status.st_size;
         file->modified_ns = modified_ns_of(&status);
-        file->inode = status.st_ino;
+        file->inode = status.st_ino ^ created_ns_of(handle);
         file->changed_ns = changed_ns_of(&status);
         const uint64_t attributes[] = {status.st_uid, status.st_gid, status.st_mode,
                                        status.st_nlink};
@@ -144,12 +154,12 @@ bool host_redis_record_find_writer(const struct host_redis_file *aof,
 }
 
 bool host_redis_record_is_rewritten(const struct host_redis_record *record,
-                                    const struct host_redis_file *file, uint64_t since_ns)
+                                    const struct host_redis_file *file)
 {
     const struct host_redis_file *known = &record->files[0];
-    return record->is_untouched && file->origin != HOST_REDIS_IGNORED &&
+    return record->is_discarded && record->is_untouched && file->origin != HOST_REDIS_IGNORED &&
            record->files[1].size == 0 && known->attributes == file->attributes &&
-           known->changed_ns != file->changed_ns && file->changed_ns >= since_ns;
+           known->changed_ns != file->changed_ns;
 }
 
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,

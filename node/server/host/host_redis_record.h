@@ -8,7 +8,8 @@
  * A user may also put the known file back, to undo later writes. That changes the file's modification time, but not
  * that of the record, which is set to the same. A copy of the volume changes both or neither. `mv` and `cp -p` change
  * only the file's inode or its ctime. Those count while the empty file `witness` beside the record still has its own,
- * which it loses to a copy of the volume or to `chown -R`. */
+ * which it loses to a copy of the volume or to `chown -R`. A `chmod` that changes nothing looks like `cp -p`, so the
+ * ctime does not count after a crash. */
 #ifndef KV_SERVER_HOST_HOST_REDIS_RECORD_H
 #define KV_SERVER_HOST_HOST_REDIS_RECORD_H
 
@@ -31,7 +32,8 @@ struct host_redis_file {
     uint64_t hash;
     uint64_t modified_ns;
     uint64_t origin; /* enum host_redis_origin */
-    uint64_t inode, changed_ns;
+    uint64_t inode;  /* Combined with the time of its creation, because numbers are reused. */
+    uint64_t changed_ns;
     uint64_t attributes; /* A hash of the owner, the permissions and the number of links. */
 };
 
@@ -43,9 +45,10 @@ struct host_redis_record {
     struct host_redis_file last_aof; /* The last append-only file that was loaded or ignored. */
     /* The files that were beside the data of release 0.5. */
     struct host_redis_file inherited, inherited_aof;
-    uint64_t is_current;  /* The server has stopped cleanly, and the file has all its writes. */
-    uint64_t ignores_aof; /* last_aof has not been moved yet. */
-    uint64_t witness;     /* A hash of its inode and ctime. */
+    uint64_t is_current;   /* The server has stopped cleanly, and the file has all its writes. */
+    uint64_t is_discarded; /* It has stopped cleanly without a save, as a restore requires. */
+    uint64_t ignores_aof;  /* last_aof has not been moved yet. */
+    uint64_t witness;      /* A hash of its inode and ctime. */
     /* Not stored. */
     bool exists, is_copied, is_untouched;
 };
@@ -62,9 +65,9 @@ bool host_redis_record_identify(const char *path, struct host_redis_file *file);
 void host_redis_record_read(const char *dbfilename, struct host_redis_record *record);
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
                                                 const struct host_redis_file *file);
-/* Whether the known @file was overwritten with itself after @since_ns, as by `cp -p`. */
+/* Whether the known @file was overwritten with itself, as by `cp -p`, for a stop with NOSAVE. */
 bool host_redis_record_is_rewritten(const struct host_redis_record *record,
-                                    const struct host_redis_file *file, uint64_t since_ns);
+                                    const struct host_redis_file *file);
 /* Finds the record of the dbfilename whose stop has left @aof. */
 bool host_redis_record_find_writer(const struct host_redis_file *aof,
                                    char dbfilename[REDIS_CONF_NAME_SIZE]);

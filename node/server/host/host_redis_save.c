@@ -12,11 +12,12 @@
 #include "node/server/commands/cmd_pause.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_redis_files.h"
+#include "node/session/session_route.h"
+#include "node/session/sessions.h"
 
 #define CHECK_MS 250u
 #define RETRY_MS 30000u /* After a failure. Each attempt copies the data, unlike in Redis. */
-/* Commands that were in progress when the writes were paused may end during the first. */
-#define STOP_SAVES_MAX 2u
+#define DRAIN_MS 1000u  /* How long a stop waits for the commands in progress. */
 
 static bool is_encrypted(const struct host_redis_save *save)
 {
@@ -100,6 +101,26 @@ static void finish(struct host_redis_save *save, void (*run)(void *context))
     on_finished(save);
 }
 
+/* A write that is not applied yet may miss the snapshot. */
+static uint64_t applied_effect_count(const struct shard *shard)
+{
+    uint64_t count = shard->effect_count;
+    LIST_EACH(const struct batch, batch, &shard->batches.in_flight, all)
+        count -= batch->effect_count;
+    return count;
+}
+
+/* The file must include the writes before BGSAVE, and the rest of its transaction. A client that has turned its replies
+ * off is awaited only while it has a command in progress. */
+static bool awaits_client(const struct host_redis_save *save)
+{
+    const struct session *session = sessions_find(save->net->core, save->saves.session);
+    if (session == NULL || session->released > save->saves.position) return false;
+    return session->wait_count > 0 || session_awaits_replies(session) ||
+           (session->mute == SESSION_REPLIES ? session_input(session) > 0
+                                             : session->head.task.job != NULL);
+}
+
 static void begin(struct host_redis_save *save)
 {
     char path[CONFIG_PATH_MAX];
@@ -108,7 +129,8 @@ static void begin(struct host_redis_save *save)
     saves->requested = SAVES_NONE;
     saves->begun_count++;
     saves->begun_ms = save->net->core->now_ms;
-    save->effect_count = save->net->core->shard->effect_count;
+    saves->session = 0;
+    save->effect_count = applied_effect_count(save->net->core->shard);
     save->error[0] = 0;
     save->stage = HOST_REDIS_SAVE_WRITING;
     host_redis_files_temporary(save->conf, path);
@@ -197,6 +219,7 @@ static void check_rewrite(struct host_redis_save *save)
 void host_redis_save_turn(struct host_redis_save *save)
 {
     const struct saves *saves = &save->saves;
+    save->saves.is_appendonly = save->conf->appendonly;
     /* CONFIG SET may have asked for persistence, and made the data permanent. */
     if (!redis_conf_is_temporary(save->conf)) save->is_temporary = false;
     if (save->stage == HOST_REDIS_SAVE_FINISHED) end(save);
@@ -205,7 +228,7 @@ void host_redis_save_turn(struct host_redis_save *save)
     if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested == SAVES_NONE)
         check_save_points(save);
     if (save->stage == HOST_REDIS_SAVE_IDLE && saves->requested != SAVES_NONE &&
-        save->net->core->stage == CORE_RUNNING && !save->helper.is_running)
+        save->net->core->stage == CORE_RUNNING && !save->helper.is_running && !awaits_client(save))
         begin(save);
     save->saves.key_count = save->helper.key_count;
     if (save->stage == HOST_REDIS_SAVE_WRITING && saves->requested > saves->running) {
@@ -224,13 +247,11 @@ void host_redis_save_turn(struct host_redis_save *save)
 
 bool host_redis_save_has_stop_failed(const struct host_redis_save *save)
 {
-    return save->stop_count > 0 && save->saves.error[0] != 0;
+    return save->has_last_save && save->saves.error[0] != 0;
 }
 
 static bool needs_last_save(const struct host_redis_save *save, enum net_shutdown how)
 {
-    if (host_redis_save_has_stop_failed(save) || save->stop_count == STOP_SAVES_MAX) return false;
-    if (how != NET_SHUTDOWN_SAVE && (save->is_temporary || is_encrypted(save))) return false;
     const enum host_redis_dump dump = host_redis_files_find(save->conf);
     if (dump == HOST_REDIS_DUMP_KNOWN) return change_count(save) > 0;
     if (how == NET_SHUTDOWN_SAVE || has_save_points(save)) return true;
@@ -244,16 +265,23 @@ bool host_redis_save_before_stop(struct host_redis_save *save, enum net_shutdown
     /* A thread must not publish a file after the node has released its locks. */
     if (save->stage == HOST_REDIS_SAVE_FINISHING) return false;
     if (how == NET_SHUTDOWN_NOSAVE || core->stage != CORE_RUNNING) return true;
+    if (!save->saves.is_stopping) save->drain_ms = core->now_ms + DRAIN_MS;
+    save->saves.is_stopping = true;
     cmd_pause_writes(core);
     if (save->stage != HOST_REDIS_SAVE_IDLE || save->saves.requested != SAVES_NONE) return false;
-    if (needs_last_save(save, how)) {
-        save->stop_count++;
+    const bool may_save = how == NET_SHUTDOWN_SAVE || !(save->is_temporary || is_encrypted(save));
+    if (may_save && !save->has_last_save && !cmd_pause_drain(core, core->now_ms >= save->drain_ms))
+        return false;
+    if (may_save && !save->has_last_save && needs_last_save(save, how)) {
+        save->has_last_save = true;
         (void)saves_request(&save->saves, SAVES_AUTOMATIC); /* The stage shows its end. */
         host_redis_save_turn(save);
         return false;
     }
-    const bool is_refreshed = save->stop_count > 0 && save->saves.error[0] == 0;
-    if (!is_refreshed && !save->is_temporary && change_count(save) > 0) retire(save);
+    /* Expiry and other background work go on, but no write has been acknowledged since the drain. */
+    save->is_complete = save->has_last_save ? save->saves.error[0] == 0
+                                            : may_save && change_count(save) == 0;
+    if (!save->is_temporary && !save->is_complete && change_count(save) > 0) retire(save);
     cmd_pause_close_clients(core);
     return true;
 }
@@ -263,5 +291,5 @@ bool host_redis_save_close(struct host_redis_save *save)
     host_helper_close(&save->helper);
     if (save->stage == HOST_REDIS_SAVE_WRITING || save->stage == HOST_REDIS_SAVE_CANCELLED)
         discard(save);
-    return change_count(save) == 0;
+    return save->is_complete || change_count(save) == 0;
 }

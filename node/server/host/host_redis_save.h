@@ -36,7 +36,9 @@ struct host_redis_save {
     uint64_t attempt_ms;          /* When the last save ended, or the node started. */
     uint64_t check_ms;            /* The next look at the save points. */
     bool was_appendonly;          /* At the last turn. */
-    uint32_t stop_count;          /* Saves that the stop has requested. */
+    uint64_t drain_ms;            /* Until when a stop waits for the commands in progress. */
+    bool has_last_save;           /* The stop has requested one. */
+    bool is_complete; /* The file has all writes that were acknowledged before the stop. */
 };
 
 /* After each core_turn(). */
