@@ -62,6 +62,7 @@ struct pending_request {
     uint8_t database;
     uint8_t kind; /* enum router_request_kind */
     bool is_postponed, is_pin;
+    bool lacks_share; /* It may get SLOT_SHARE_STALE_TEXT. */
     bool
         is_special; /* Its reply changes the connection, or may come after it has left the queue. */
     bool is_ordered;  /* It may not run in parallel with a request for another shard. */

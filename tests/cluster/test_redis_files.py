@@ -105,6 +105,15 @@ class Saving(FilesCase):
         wait_until("the save ends", lambda: persistence(server)["rdb_saves"] == "1", 60)
         self.assertIn(b"\x04last\x04MARK", self.dump.read_bytes())
 
+    def test_a_save_that_waits_for_its_client_does_not_delay_a_stop(self):
+        for commands in ([("CLIENT", "REPLY", "SKIP"), ("BGSAVE",), ("BLPOP", "list", 0)],
+                         [("MULTI",), ("BGSAVE",), ("EVAL", "while true do end", 0), ("EXEC",)]):
+            server = self.start()
+            self.enterContext(Client(server.port, 60)).send_raw(b"".join(map(Client.encode, commands)))
+            wait_until("the save is requested", lambda server=server: b"cmdstat_bgsave" in server.call("INFO", "commandstats") or
+                       persistence(server)["rdb_bgsave_in_progress"] == "1")
+            server.stop()
+
     def test_clients_cannot_delay_a_stop(self):
         server = self.start()
         server.call("SET", "a", "saved")
@@ -628,9 +637,6 @@ class Invariants(FilesCase):
             server.call("SAVE")
             shutil.copy2(self.dump, backup)
             server.call("SET", "junk", 1)
-            if script.startswith("cp"):
-                server.shutdown("NOSAVE")
-                server.wait_exit()
             server.kill()
             subprocess.run(script, shell=True, cwd=self.dir, check=True)
             self.assertEqual(self.keys(), "good", script)
@@ -641,6 +647,9 @@ class Invariants(FilesCase):
             server = self.start()
             server.call("SAVE")
             server.call("INCR", "count")
+            if count == 6:
+                server.shutdown("NOSAVE")
+                server.wait_exit()
             server.kill()
             subprocess.run(script, shell=True, cwd=self.dir, check=True)
             server = self.start()

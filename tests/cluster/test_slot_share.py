@@ -64,6 +64,18 @@ class Transactions(unittest.TestCase):
             self.assertEqual(everywhere.call("DBSIZE"), before - len(keys))
         self.assertEqual(everywhere.call("DBSIZE"), 0)
 
+    def test_only_a_command_on_all_keys_uses_up_the_error_for_an_old_connection(self):
+        cluster = self.enterContext(ShardedCluster(3, 3, [0], **PATIENT))
+        first, second, third = cluster.nodes
+        cluster.lead(first, second, second)
+        clients = [self.enterContext(Client(first.cluster_client_port, PATIENCE)) for _ in range(2)]
+        wait_until("the topology is current", lambda: all(c.call("CLUSTER", "SLOTS") and c.call("DBSIZE") == 0 for c in clients))
+        cluster.lead(first, second, third)
+        wait_until("another connection sees three masters", lambda: len({row[2][1] for row in call(first, "CLUSTER", "SLOTS")}) == 3)
+        for client, wrap in zip(clients, (lambda *words: [words], lambda *words: [("MULTI",), words, ("EXEC",)])):
+            replies = [str(client.pipeline(wrap("EVAL", f"return {text}", 0))[-1]) for text in (1, *["redis.call('dbsize')"] * 2)]
+            self.assertRegex(" | ".join(replies), r"^\[?1\]? \| .*reload the topology.* \| \[?0\]?$")
+
 
 if __name__ == "__main__":
     harness.main()

@@ -226,7 +226,8 @@ static bool is_put_back(const struct dump *dump, const char *data)
 {
     const struct host_redis_record *record = &dump->record;
     if (is_known(dump))
-        return !record->is_current && host_redis_record_is_rewritten(record, &dump->file);
+        return !record->is_current &&
+               host_redis_record_is_rewritten(record, &dump->file, last_write_ns(data));
     return record->is_current || record->is_discarded ||
            dump->file.changed_ns >= last_write_ns(data);
 }
@@ -410,6 +411,7 @@ bool host_redis_files_publish(const struct redis_conf *conf, mode_t mode)
     struct dump dump;
     struct host_redis_file next;
     host_redis_files_temporary(conf, path);
+    host_redis_record_reserve(path);
     (void)chmod(path, mode); /* Some file systems have no permissions. */
     if (!host_redis_record_identify(path, &next)) return false;
     if (next.size == 0) errno = ENOENT;

@@ -13,11 +13,12 @@
 #include "storage/base/hash.h"
 
 #define CHUNK_SIZE (16u * KIB)
+#define RESERVE_SIZE (256u * KIB)
 #define CHECKSUM_SIZE 8u
 #define CHECKSUM_MAGIC "REDIS0005" /* Earlier versions have no checksum. */
 #define NS_PER_S 1000000000u
 /* The stored form: the fields of the struct as u64, and their hash. */
-#define FIELD_COUNT 46u
+#define FIELD_COUNT 52u
 #define STORED_SIZE ((FIELD_COUNT + 1) * 8u)
 
 STATIC_CHECK(offsetof(struct host_redis_record, exists) == FIELD_COUNT * 8, "all are u64");
@@ -96,10 +97,21 @@ bool host_redis_record_identify(const char *path, struct host_redis_file *file)
         const uint64_t attributes[] = {status.st_uid, status.st_gid, status.st_mode,
                                        status.st_nlink};
         file->attributes = hash64(attributes, sizeof attributes);
+        file->has_reserve = (uint64_t)status.st_blocks * 512 >= file->size + RESERVE_SIZE / 2;
         ok = hash_content(handle, file);
     }
     (void)close(handle);
     return ok;
+}
+
+void host_redis_record_reserve(const char *path)
+{
+    const int handle = open(path, O_WRONLY | O_CLOEXEC);
+    if (handle < 0) return;
+    /* The fsync makes the new times durable before the record has them. */
+    if (fallocate(handle, FALLOC_FL_KEEP_SIZE, lseek(handle, 0, SEEK_END), RESERVE_SIZE) == 0)
+        (void)fsync(handle);
+    (void)close(handle);
 }
 
 static const char *path_of(char path[CONFIG_PATH_MAX], const char *dbfilename, const char *name)
@@ -154,12 +166,16 @@ bool host_redis_record_find_writer(const struct host_redis_file *aof,
 }
 
 bool host_redis_record_is_rewritten(const struct host_redis_record *record,
-                                    const struct host_redis_file *file)
+                                    const struct host_redis_file *file, uint64_t since_ns)
 {
     const struct host_redis_file *known = &record->files[0];
-    return record->is_discarded && record->is_untouched && file->origin != HOST_REDIS_IGNORED &&
-           record->files[1].size == 0 && known->attributes == file->attributes &&
-           known->changed_ns != file->changed_ns;
+    if (!record->is_untouched || file->origin == HOST_REDIS_IGNORED || record->files[1].size != 0 ||
+        known->changed_ns == file->changed_ns)
+        return false;
+    if (known->has_reserve)
+        return !file->has_reserve && (record->is_discarded || file->changed_ns >= since_ns);
+    return record->is_discarded && known->attributes == file->attributes &&
+           file->changed_ns >= since_ns;
 }
 
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,

@@ -8,8 +8,10 @@
  * A user may also put the known file back, to undo later writes. That changes the file's modification time, but not
  * that of the record, which is set to the same. A copy of the volume changes both or neither. `mv` and `cp -p` change
  * only the file's inode or its ctime. Those count while the empty file `witness` beside the record still has its own,
- * which it loses to a copy of the volume or to `chown -R`. A `chmod` that changes nothing looks like `cp -p`, so the
- * ctime does not count after a crash. */
+ * which it loses to a copy of the volume or to `chown -R`.
+ *
+ * A `chmod` that changes nothing also changes only the ctime. To tell the two apart, a saved file has a *reserve* of
+ * blocks beyond its end, which overwriting it frees. Without a reserve, the ctime counts only after a NOSAVE. */
 #ifndef KV_SERVER_HOST_HOST_REDIS_RECORD_H
 #define KV_SERVER_HOST_HOST_REDIS_RECORD_H
 
@@ -35,6 +37,7 @@ struct host_redis_file {
     uint64_t inode;  /* Combined with the time of its creation, because numbers are reused. */
     uint64_t changed_ns;
     uint64_t attributes; /* A hash of the owner, the permissions and the number of links. */
+    uint64_t has_reserve;
 };
 
 struct host_redis_record {
@@ -61,13 +64,15 @@ static inline bool host_redis_record_is_same(const struct host_redis_file *a,
 
 /* Functions that return false leave the cause in errno. A missing or empty file has the size 0. */
 bool host_redis_record_identify(const char *path, struct host_redis_file *file);
+/* Gives the file a reserve, if the file system can. This may change its times. */
+void host_redis_record_reserve(const char *path);
 /* A missing or corrupt record is empty. */
 void host_redis_record_read(const char *dbfilename, struct host_redis_record *record);
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
                                                 const struct host_redis_file *file);
-/* Whether the known @file was overwritten with itself, as by `cp -p`, for a stop with NOSAVE. */
+/* Whether the known @file was overwritten with itself after @since_ns, as by `cp -p`. */
 bool host_redis_record_is_rewritten(const struct host_redis_record *record,
-                                    const struct host_redis_file *file);
+                                    const struct host_redis_file *file, uint64_t since_ns);
 /* Finds the record of the dbfilename whose stop has left @aof. */
 bool host_redis_record_find_writer(const struct host_redis_file *aof,
                                    char dbfilename[REDIS_CONF_NAME_SIZE]);

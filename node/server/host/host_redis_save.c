@@ -110,15 +110,13 @@ static uint64_t applied_effect_count(const struct shard *shard)
     return count;
 }
 
-/* The file must include the writes before BGSAVE, and the rest of its transaction. A client that has turned its replies
- * off is awaited only while it has a command in progress. */
+/* The file must include the writes before BGSAVE, and the rest of its transaction. */
 static bool awaits_client(const struct host_redis_save *save)
 {
     const struct session *session = sessions_find(save->net->core, save->saves.session);
     if (session == NULL || session->released > save->saves.position) return false;
-    return session->wait_count > 0 || session_awaits_replies(session) ||
-           (session->mute == SESSION_REPLIES ? session_input(session) > 0
-                                             : session->head.task.job != NULL);
+    if (save->saves.is_stopping && save->net->core->now_ms >= save->drain_ms) return false;
+    return !session->closing;
 }
 
 static void begin(struct host_redis_save *save)

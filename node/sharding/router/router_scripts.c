@@ -323,7 +323,8 @@ bool router_scripts_send_keyless(struct router_client *client, const struct call
     struct call wrapped = *call;
     wrapped.request = buf_slice(&request);
     const bool is_sent = router_queue_add(client, &wrapped, target);
-    if (is_sent && skipped.size == 0) slot_share_note_error(router->core, client->session);
+    if (is_sent)
+        router_request_at(client, client->route.queue.count - 1)->lacks_share = skipped.size == 0;
     buf_close(&skipped);
     buf_close(&request);
     return is_sent;
