@@ -37,7 +37,7 @@ from layout import IS_SPLIT, new_cluster  # noqa: E402
 from rounds import PYTHON  # noqa: E402
 
 BACKLOG = 100_000
-SPLIT_BACKLOG = 2000  # Without a hash tag, each job takes several transactions across shards.
+SPLIT_BACKLOG = 2000  # Without a hash tag or a placement rule, each job of BullMQ takes transactions across shards.
 LARGE_SIZE = 5_000_000
 OUTAGE_SECONDS = 10
 STALL_SECONDS = 90  # Jobs may take any time in total, but not this long without progress.
@@ -159,7 +159,7 @@ class Scenarios:
         library = self.library
         due, executed, finished = [BACKLOG if harness.LONG and count else count
                                    for count in (library.due, library.executed, library.finished)]
-        if IS_SPLIT and not library.is_cluster:
+        if IS_SPLIT and library is BULLMQ:
             due, executed, finished = (min(count, SPLIT_BACKLOG) for count in (due, executed, finished))
         with self.deployed() as deployment:
             deployment.step("submit", 0, due, 1)
