@@ -229,7 +229,8 @@ static bool is_put_back(const struct dump *dump, const char *data)
         return !record->is_current &&
                host_redis_record_is_rewritten(record, &dump->file, last_write_ns(data));
     return record->is_current || record->is_discarded ||
-           dump->file.changed_ns >= last_write_ns(data);
+           (record->is_untouched ? dump->file.changed_ns : dump->file.modified_ns) >=
+               last_write_ns(data);
 }
 
 static bool is_last_saved(const struct dump *dump)
