@@ -29,7 +29,10 @@ def fill(node, numbers, suffix=b""):
     with node.client(30) as client:
         for kind, key in KEYS.items():
             client.call("SELECT", DATABASES[kind])
-            replies = client.pipeline([add(kind, os.fsencode(key) + suffix, number) for number in numbers])
+            commands = [add(kind, os.fsencode(key) + suffix, number) for number in numbers]
+            if kind == "hash":  # Each command logs the order of the fields, and plant() needs everything in one segment.
+                commands = [(*commands[0][:2], *(word for command in commands for word in command[2:]))]
+            replies = client.pipeline(commands)
             assert not any(isinstance(reply, ReplyError) for reply in replies), replies
 
 

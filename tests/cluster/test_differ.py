@@ -5,7 +5,6 @@ that is out holds nothing to answer from: what it is asked goes on to the leader
 
 import os
 import re
-import struct
 import subprocess
 import time
 import unittest
@@ -33,7 +32,7 @@ def plant(node):
 
 def flip_in_memory(node):
     """Changes one bit of the value where the index of a running node keeps it, beside its key."""
-    entry = struct.pack("<H", len(KEY) - 1) + KEY.encode() + VALUE
+    entry = re.compile(re.escape(bytes([len(KEY) - 1])) + b".." + re.escape(KEY.encode() + VALUE), re.DOTALL)  # keydir_entry.h
     hits = 0
     with open(f"/proc/{node.process.pid}/maps", encoding="ascii") as maps, \
             open(f"/proc/{node.process.pid}/mem", "r+b", buffering=0) as memory:
@@ -49,13 +48,10 @@ def flip_in_memory(node):
                 content = memory.read(end - begin)
             except (OSError, OverflowError):
                 continue
-            at = content.find(entry)
-            while at >= 0:
-                place = begin + at + len(entry) - 1
-                memory.seek(place)
-                memory.write(bytes([content[at + len(entry) - 1] ^ 1]))
+            for match in entry.finditer(content):
+                memory.seek(begin + match.end() - 1)
+                memory.write(bytes([content[match.end() - 1] ^ 1]))
                 hits += 1
-                at = content.find(entry, at + 1)
     assert hits > 0, "the key is not in memory as its layout says"
 
 

@@ -105,6 +105,7 @@ class Data(Case):
             cluster.run("SPLIT", 0, "SHARDS", "1,2")
             node.call("CONFIG", "SET", "maxmemory", "400kb", "maxmemory-policy", "allkeys-lru", timeout=30)
             fill(node, 600)
+            wait_until("the shards have reported their sizes", lambda: self.problems(cluster, "database merge 0 1 --dry-run"))
             for line in ("database merge 0 1", "shard remove 1", "database group 0 queue:"):
                 self.assertIn(("harmful", "maxmemory"), self.problems(cluster, line + " --dry-run"))
                 self.assertIn(("harmful", "maxmemory"), self.problems(cluster, line, code=1))
