@@ -81,7 +81,7 @@ class Sharded(RollingUpgrade):
         self.lead(new, old)
         with new.client(60) as client:
             replies = client.pipeline([("MULTI",), ("SET", "a", 1), ("DBSIZE",), ("EXEC",), ("GET", "a")])
-        self.assertRegex(str(replies[2]), "until the upgrade is finalized")
+        self.assertRegex(str(replies[2]), "while a node runs release 0.5")
         self.assertIsNone(replies[-1])
 
     def test_every_format_migrates_between_the_releases(self):

@@ -211,6 +211,18 @@ static bool exceeds_small_request(struct core *core, uint64_t size)
     return leader == NULL || leader->level >= WIRE_LEVEL_LARGE;
 }
 
+/* With shards, any node may lead one that the transaction needs. */
+static bool may_have_old_leader(struct core *core)
+{
+    const struct peer *leader = shard_ready(core->shard) ? NULL : leader_peer(core);
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        const bool may_lead = core->shard->is_sharded ? peer->is_connected : peer == leader;
+        if (may_lead && peer->level < WIRE_LEVEL_FINALIZE) return true;
+    }
+    return false;
+}
+
 const char *txn_queue(struct core *core, struct session *session, const struct command *command,
                       const struct slice *args, uint32_t count)
 {
@@ -221,14 +233,9 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     if ((reads_applied && txn->writes) || (writes && txn->reads_applied))
         return "ERR a transaction that searches or reads a key range cannot write: send that "
                "command outside MULTI";
-    if ((walks && txn->writes) || (writes && txn->walks)) {
-        const struct peer *leader = shard_ready(core->shard) ? NULL : leader_peer(core);
-        /* This node does not know the releases of the other shards' leaders. */
-        if (core->shard->is_sharded ? !cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE)
-                                    : leader != NULL && leader->level < WIRE_LEVEL_FINALIZE)
-            return "ERR a transaction that scans all keys cannot write until the upgrade is "
-                   "finalized: send DBSIZE, KEYS or SCAN outside MULTI, or use a script";
-    }
+    if (((walks && txn->writes) || (writes && txn->walks)) && may_have_old_leader(core))
+        return "ERR a transaction that scans all keys cannot write while a node runs release 0.5: "
+               "send DBSIZE, KEYS or SCAN outside MULTI, or use a script";
     const uint64_t size = size_of_args(args, count);
     if (!txn->is_large && (txn->count >= TXN_COMMANDS_MAX || size_of(txn) + size > TXN_SIZE_MAX ||
                            txn->arg_count + count + 1 > TXN_ARGS_MAX)) {
