@@ -323,4 +323,11 @@ MUTANTS = [
         "err = load(file, &file->repair); if (err == OK) err = repair_copy(file, message);",
         ["test_store_damage a_refused_start_leaves"],
     ),
+    (
+        "pubsub: a large transaction's reply cannot wait for an earlier message",
+        "node/engine/jobs/roll_forward.c",
+        "shard->roll_forward.reply_round = wait->read;",
+        "CHECK(wait->read == 0);",
+        ["test_script_order a_large_transaction"],
+    ),
 ]

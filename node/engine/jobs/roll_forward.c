@@ -70,7 +70,7 @@ void roll_forward_hold_reply(struct shard *shard, struct session *session)
         return;
     struct session_wait *wait = session_wait_at(session, session->wait_count - 1);
     if (!wait->wrote) return; /* The record is that of a resolved intent. */
-    CHECK(wait->read == 0);
+    shard->roll_forward.reply_round = wait->read;
     wait->read = REPLY_ROLL_FORWARD_ROUND;
     shard->roll_forward.holds_reply = true;
 }
@@ -83,7 +83,8 @@ bool roll_forward_release_reply(struct shard *shard, struct list *waiting, bool 
     LIST_EACH(struct session, session, waiting, waiting) {
         for (uint32_t i = 0; i < session->wait_count; i++) {
             struct session_wait *wait = session_wait_at(session, i);
-            if (wait->read == REPLY_ROLL_FORWARD_ROUND) wait->read = 0;
+            if (wait->read == REPLY_ROLL_FORWARD_ROUND)
+                wait->read = shard->roll_forward.reply_round;
         }
     }
     shard->roll_forward.holds_reply = false;

@@ -17,13 +17,14 @@ struct shard;
 struct roll_forward {
     struct prewrite record;
     /* The remaining fields are used by the leader only. */
-    struct buf bytes;    /* The part of the write set that has been read. */
-    uint64_t first;      /* Offset of `bytes` in the write set, a multiple of the chunk size. */
-    struct fetch *fetch; /* The next chunks. */
-    uint64_t batch;      /* The batch of the last slice. */
-    uint64_t retry_ms;   /* After a failure, the time of the next attempt; 0: none failed. */
-    bool holds_reply;    /* See roll_forward_hold_reply(). */
-    uint64_t count;      /* Transactions that this node has completed as leader. */
+    struct buf bytes;     /* The part of the write set that has been read. */
+    uint64_t first;       /* Offset of `bytes` in the write set, a multiple of the chunk size. */
+    struct fetch *fetch;  /* The next chunks. */
+    uint64_t batch;       /* The batch of the last slice. */
+    uint64_t retry_ms;    /* After a failure, the time of the next attempt; 0: none failed. */
+    bool holds_reply;     /* See roll_forward_hold_reply(). */
+    uint64_t reply_round; /* The read round that this reply also awaits. */
+    uint64_t count;       /* Transactions that this node has completed as leader. */
 };
 
 /* Sets jobs.roll_forward. Call after entries were applied, and after a job that may have committed. */
