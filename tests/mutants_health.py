@@ -74,7 +74,7 @@ MUTANTS = [
     ("health, commands: an error is a success", "node/server/probe_client.c", "size != REPLY_SIZE", "size == 0",
      scenario("wedged_execution")),
     ("health, commands: overload counts", JUDGE, "blamed |= evidence->led_idle & bit", "blamed |= bit", UNIT),
-    ("health, commands: a pause delays them", "node/server/commands/cmd_pause.c", "probe_owns(session)", "false",
+    ("health, commands: a pause delays them", "node/server/commands/cmd_pause.c", "login_is_helper(session)", "false",
      scenario("probe_commands")),
     ("health, commands: they need a password", "node/acl/login.c", "login->way != LOGIN_NOPASS ||\n",
      "login->way == LOGIN_AUTHENTICATED ||\n", scenario("probe_commands_need")),

@@ -24,7 +24,7 @@ MUTANTS = [
      "search_has_changed(search, floor->revision, floor->stamp))",
      "search_has_changed(search, floor->revision, floor->stamp) && false)", SEEDS),
     ("races, search, ReadIndex: a replica does not wait for the leader's index", "node/replication/readindex.c",
-     "store_applied_index(core->shard->store) >= wait->index;", "true;", SEEDS),
+     "store_applied_index(core->shard->store) >= wait->index;", "true;", MORE_SEEDS),
     ("races, search, intents: it does not wait for earlier ones", "node/engine/slots/ownership_guard.c",
      "access_whole(eval, state->database) && access_earlier_intents(eval)", "access_whole(eval, state->database)", SEEDS),
     ("races, search, expiry: it is no change", SEARCH,

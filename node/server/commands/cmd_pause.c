@@ -9,7 +9,6 @@
 #include "node/runtime/context.h"
 #include "node/server/commands/cmd_client_peers.h"
 #include "node/server/commands/cmd_discovery.h"
-#include "node/session/probe.h"
 #include "node/session/sessions.h"
 #include "node/sharding/router/router.h"
 #include "node/transactions/scripting/cmd_script.h"
@@ -134,9 +133,10 @@ static bool any_writes(struct core *core, struct session *session, const struct 
     return found;
 }
 
+/* The node's helper process, and its health probes, which have the same login. */
 static bool is_internal(const struct session *session)
 {
-    return probe_owns(session) || login_is_helper(session);
+    return login_is_helper(session);
 }
 
 bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
