@@ -1,7 +1,6 @@
 /* An exemption must excuse what the manual permits, and nothing else. */
 #include "tests/sim/mixed/mixed_exemption.h"
 
-#include "node/replication/readindex.h"
 #include "tests/sim/mixed/mixed_inner.h"
 #include "tests/test.h"
 
@@ -89,17 +88,6 @@ static void lose_shard_1(struct mixed_op *op)
 static bool is_error_excused(const struct mixed_op *op, const char *error)
 {
     return IS_EXEMPT(ERROR, .op = op, .part = op->parts, .text = slice_text(error));
-}
-
-TEST(mixed_exemption, a_snapshot_transfer_excuses_only_reads_of_the_own_replica)
-{
-    reset();
-    struct mixed_op *keys = add("keys *", 0, SHARD_0);
-    struct mixed_op *get = add("get k", KEY_A, SHARD_0);
-    assert_false(is_error_excused(keys, READINDEX_FAILED_TEXT));
-    keys->causes.is_installing = get->causes.is_installing = true;
-    assert_true(is_error_excused(keys, READINDEX_FAILED_TEXT));
-    assert_false(is_error_excused(get, READINDEX_FAILED_TEXT));
 }
 
 /* ---- waits ----------------------------------------------------------------------------------- */

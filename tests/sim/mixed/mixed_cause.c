@@ -19,7 +19,7 @@
 
 /* Each time in these structs is when the condition last held; 0: never. */
 struct core_history {
-    uint64_t faulty_ms, leading_ms, full_disk_ms, installing_ms;
+    uint64_t faulty_ms, leading_ms, full_disk_ms;
     uint64_t life;
     uint64_t own_life, starting_ms; /* Unlike its node, a core also starts when a replica moves. */
     uint64_t map_due_ms; /* After a restart, it may wait for the current shard map until then. */
@@ -115,9 +115,6 @@ static void sample_cores(const struct sim *sim, struct mixed_monitor *monitor, u
         const uint64_t life = sim->nodes[node->number].life;
         const bool has_restarted = core->life != 0 && core->life != life;
         core->life = life;
-        if (node->core != NULL && core_replica(node->core) != NULL &&
-            replica_installing(core_replica(node->core)))
-            core->installing_ms = now_ms;
 
         if (has_restarted || node->core == NULL) core->map_due_ms = now_ms + MAP_WAIT_MS;
         if (node->core != NULL && !has_outdated_map(sim, node)) core->map_due_ms = 0;
@@ -528,9 +525,8 @@ static void collect_node_faults(const struct mixed *mixed, struct mixed_op *op, 
     const struct mixed_monitor *monitor = mixed->monitor;
     op->causes.is_node_faulty |= monitor->bad_network_ms >= since_ms;
     for (uint32_t id = 0; id < mixed->sim->core_count; id++) {
-        if (mixed->sim->nodes[id].number != op->node) continue;
-        op->causes.is_node_faulty |= monitor->cores[id].faulty_ms >= since_ms;
-        op->causes.is_installing |= monitor->cores[id].installing_ms >= op->sent_ms;
+        if (mixed->sim->nodes[id].number == op->node)
+            op->causes.is_node_faulty |= monitor->cores[id].faulty_ms >= since_ms;
     }
 }
 

@@ -24,7 +24,6 @@ struct mixed_causes {
     uint8_t outages[SIM_SHARDS_MAX];
     bool is_reset;         /* A fault has reset a client connection of its node. */
     bool is_node_faulty;   /* A fault has hit that node itself, or delayed all traffic. */
-    bool is_installing;    /* A replica on that node was installing a snapshot. */
     bool has_slow_reads;   /* On any node. */
     bool has_full_disk;    /* Of a shard that the operation needs. */
     bool has_migration;    /* Likewise, since the request. */

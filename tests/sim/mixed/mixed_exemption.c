@@ -92,13 +92,6 @@ static bool is_about_outage(const struct mixed_anomaly *anomaly)
     return has_outage(anomaly) && !mixed_has_text(anomaly->text, "release");
 }
 
-static bool reads_installing_replica(const struct mixed_anomaly *anomaly)
-{
-    const struct mixed_op *op = anomaly->op;
-    return op->causes.is_installing && op->wrapper == MIXED_ALONE &&
-           op->parts[0].command->query != QUERY_NONE;
-}
-
 static bool began_at_0_5(const struct mixed_anomaly *anomaly)
 {
     return anomaly->mixed->sim->is_upgraded;
