@@ -6,8 +6,6 @@
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 
-#define ONCE_COMMAND_AT 3u /* behind KV.ONCE, the client's id and the sequence */
-
 uint32_t getkeys_count_arg(const struct command *command)
 {
     return command->kind == COMMAND_SCRIPT ? 2 : command->key_count_arg;

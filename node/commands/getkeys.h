@@ -7,6 +7,8 @@
 #include "node/session/traits.h"
 #include "storage/base/bytes.h"
 
+#define ONCE_COMMAND_AT 3u /* Behind KV.ONCE, the client's id and the sequence. */
+
 /* A command nested in the arguments of another. */
 struct getkeys_part {
     const struct slice *args;

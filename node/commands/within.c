@@ -2,6 +2,7 @@
 
 #include "node/commands/cmd_parts.h"
 #include "node/commands/command.h"
+#include "node/commands/subcommand.h"
 #include "node/engine/eval.h"
 
 void within_init(struct within *within, const struct command *command, const struct slice *args,
@@ -59,4 +60,29 @@ const struct command *within_next(struct within *within, struct getkeys_part *pa
             open_transaction(within, part);
         }
     }
+}
+
+bool within_changes_functions(const struct command *command, const struct slice *args,
+                              uint32_t count)
+{
+    struct within within;
+    struct getkeys_part part;
+    bool is_found = false;
+    if (command->kind == COMMAND_KV_ONCE) { /* libkvclient wraps each write, so avoid the walk. */
+        const struct command *inner = command_find(args[ONCE_COMMAND_AT]);
+        if (inner == NULL ||
+            (inner->kind != COMMAND_KV_TXN && !traits_has(inner, TRAIT_MANAGES_SCRIPTS)))
+            return false;
+    } else if (command->kind != COMMAND_KV_TXN) {
+        return false;
+    }
+
+    within_init(&within, command, args, count);
+    while (!is_found && (command = within_next(&within, &part)) != NULL) {
+        is_found = traits_has(command, TRAIT_MANAGES_SCRIPTS) &&
+                   (subcommand_flags(command, part.args, part.count) &
+                    (SUBCOMMAND_GLOBAL | SUBCOMMAND_LOADS_SCRIPT)) == SUBCOMMAND_GLOBAL;
+    }
+    within_close(&within);
+    return is_found;
 }

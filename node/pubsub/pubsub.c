@@ -3,6 +3,8 @@
 #include "node/runtime/context.h"
 
 #include "node/engine/shard.h"
+#include "node/replication/bus/bus.h"
+#include "node/replication/bus/report.h"
 #include "node/runtime/glob.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
@@ -116,7 +118,7 @@ void pubsub_prune(struct pubsub *pubsub, struct channel *channel)
 {
     pubsub_sync_clear_void(pubsub, channel);
     if (channel->count > 0 || !list_empty(&channel->change)) return;
-    for (uint32_t place = 0; place < PEERS_MAX; place++) {
+    for (uint32_t place = 0; place < PUBSUB_PLACE_COUNT; place++) {
         if (channel->remote[place] > 0) return;
     }
     drop(pubsub, channel);
@@ -322,15 +324,25 @@ void pubsub_drop_all(struct core *core, struct push *push)
 
 /* ---- what there is ------------------------------------------------------------------------------------------- */
 
+static uint64_t count_on(const struct core *core, uint64_t node, const struct channel *channel)
+{
+    const struct pubsub *pubsub = core->pubsub;
+    if (node == bus_self(core).node)
+        return channel->count + pubsub_sync_count_at(pubsub, channel, PUBSUB_MIRROR_LOCAL);
+    for (uint32_t place = 0; place < PEERS_MAX; place++) {
+        if (pubsub->receivers[place].node_id == node)
+            return pubsub_sync_count_at(pubsub, channel, place);
+    }
+    return 0;
+}
+
 static uint64_t count_for(const struct core *core, const struct session *session,
                           const struct channel *channel)
 {
-    const struct pubsub *pubsub = core->pubsub;
     if (channel == NULL) return 0;
-    if (session->mode != CLIENT_MODE_CLUSTER)
-        return channel->count + pubsub_sync_count(pubsub, channel);
-    if (core->shard->id == 0) return channel->count;
-    return pubsub_sync_count_at(pubsub, channel, PUBSUB_MIRROR_LOCAL);
+    if (session->mode == CLIENT_MODE_CLUSTER)
+        return count_on(core, report_client_node(core, session), channel);
+    return channel->count + pubsub_sync_count(core->pubsub, channel);
 }
 
 uint64_t pubsub_listeners(const struct core *core, const struct session *session, struct slice name,
@@ -358,8 +370,10 @@ uint64_t pubsub_pattern_count(const struct core *core, const struct session *ses
 {
     const struct pubsub *pubsub = core->pubsub;
     uint64_t count = 0;
-    if (core->shard->id == 0 && (session->mode == CLIENT_MODE_CLUSTER || pubsub->live_places == 0))
-        return pubsub->counts[PUBSUB_PATTERN];
+    const bool is_local = session->mode == CLIENT_MODE_CLUSTER
+                              ? report_client_node(core, session) == bus_self(core).node
+                              : pubsub->live_places == 0;
+    if (core->shard->id == 0 && is_local) return pubsub->counts[PUBSUB_PATTERN];
     LIST_EACH(const struct channel, pattern, &pubsub->all[PUBSUB_PATTERN], of_kind) {
         if (count_for(core, session, pattern) > 0) count++;
     }

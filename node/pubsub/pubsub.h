@@ -69,7 +69,7 @@ struct pubsub {
     uint64_t stream_count;
     uint64_t backlog_size; /* Messages that wait for any peer, each counted once. */
     struct pubsub_sender senders[PEERS_MAX];
-    struct pubsub_receiver receivers[PEERS_MAX];
+    struct pubsub_receiver receivers[PUBSUB_PLACE_COUNT];
     struct pubsub_gap gaps[PEERS_MAX];
     struct pubsub_order *order; /* pubsub_order.h; NULL until a message needs it. */
     /* The counts in other cores (pubsub_mirror.h). */
@@ -137,8 +137,8 @@ void pubsub_turn(struct core *core);
 /* Delivers queued messages and serves the peers, within the budget of this event loop iteration. */
 void pubsub_work(struct core *core);
 
-/* The following count the subscribers of all nodes, or only local ones if @session is on the Cluster port.
- * Outside core 0, pubsub_mirror_await() must have returned true. */
+/* The following count the subscribers of all nodes, or only those of the client's node if it is on the Cluster
+ * port. Outside core 0, pubsub_mirror_await() must have returned true. */
 
 /* How many would get @message now. Patterns are skipped once @steps of matching reaches @steps_max. */
 uint64_t pubsub_receivers(const struct core *core, const struct session *session,

@@ -13,8 +13,8 @@ struct channel {
     struct span *span;   /* A pattern: in pubsub.patterns, channels that begin as it does. */
     struct list subscribers;
     uint32_t count;
-    uint32_t remote[PEERS_MAX]; /* Subscribers on other nodes, by place in peers.list. */
-    uint64_t epoch;             /* pubsub.epoch when void counts were last cleared from `remote`. */
+    uint32_t remote[PUBSUB_PLACE_COUNT]; /* Subscribers on other nodes, by place in peers.list. */
+    uint64_t epoch; /* pubsub.epoch when void counts were last cleared from `remote`. */
     enum pubsub_kind kind;
     struct slice name; /* Stored behind the struct. */
 };
@@ -114,8 +114,6 @@ void pubsub_sync_note(struct pubsub *pubsub, struct channel *channel);
 /* Sends changed counts and releases replies. Returns true if anything remains. */
 bool pubsub_sync_turn(struct core *core);
 enum err pubsub_sync_receive(struct core *core, uint32_t place, struct reader *reader);
-void pubsub_sync_set_count(struct pubsub *pubsub, uint32_t place, struct slice name,
-                           enum pubsub_kind kind, uint32_t count);
 /* Voids all counts of the peer at @place. */
 void pubsub_sync_forget(struct pubsub *pubsub, uint32_t place);
 void pubsub_sync_clear_void(const struct pubsub *pubsub, struct channel *channel);

@@ -31,7 +31,7 @@ struct pubsub_mirrors {
     uint64_t round, round_ms;
     uint64_t round_sequence; /* pubsub.sequence when the round began. */
     uint64_t sequence;       /* The same for the last round that has ended. */
-    /* The mirrors hold sums, which become wrong if these two fields of struct pubsub change. */
+    /* The mirrors omit void counts, so they become wrong if these two fields of struct pubsub change. */
     uint64_t epoch;
     uint32_t live_places;
     struct buf changes; /* Entries of COUNTS for the next round. */
@@ -48,11 +48,20 @@ static void send_local(struct core *core, uint8_t shard, struct slice body)
 
 static void put_count(const struct pubsub *pubsub, const struct channel *channel, struct buf *out)
 {
-    const uint64_t count = pubsub_sync_count(pubsub, channel);
     buf_u8(out, (uint8_t)channel->kind);
-    buf_u32(out, channel->count);
-    buf_u32(out, count < UINT32_MAX ? (uint32_t)count : UINT32_MAX);
     buf_sized(out, channel->name);
+    const uint64_t mask_offset = out->size;
+    uint32_t mask = 0;
+    buf_u32(out, 0);
+    for (uint32_t place = 0; place < PUBSUB_PLACE_COUNT; place++) {
+        const uint32_t count = place == PUBSUB_MIRROR_LOCAL
+                                   ? channel->count
+                                   : pubsub_sync_count_at(pubsub, channel, place);
+        if (count == 0) continue;
+        mask |= 1u << place;
+        buf_u32(out, count);
+    }
+    put_u32(out->data + mask_offset, mask);
 }
 
 static void begin_again(struct pubsub_mirrors *mirrors)
@@ -129,6 +138,8 @@ static void send_counts(struct core *core, struct pubsub_mirrors *mirrors, uint8
         mirrors->unbegun &= ~bit;
         mirrors->loading |= bit;
         mirrors->cursors[shard] = (struct cursor){.next = pubsub->all[0].next};
+        for (uint32_t place = 0; place < PEERS_MAX; place++)
+            buf_u64(&body, pubsub->receivers[place].node_id);
     } else {
         buf_append(&body, mirrors->changes.data, mirrors->changes.size);
     }
@@ -264,10 +275,23 @@ bool pubsub_mirror_await(struct core *core)
 static void discard(struct pubsub *pubsub, enum pubsub_mirror_state state)
 {
     pubsub->mirror.state = state;
-    pubsub->live_places = 1u << PUBSUB_MIRROR_LOCAL | 1u << PUBSUB_MIRROR_REMOTE;
-    pubsub_sync_forget(pubsub, PUBSUB_MIRROR_LOCAL);
-    pubsub_sync_forget(pubsub, PUBSUB_MIRROR_REMOTE);
+    pubsub->live_places = (1u << PUBSUB_PLACE_COUNT) - 1;
+    for (uint32_t place = 0; place < PUBSUB_PLACE_COUNT; place++) pubsub_sync_forget(pubsub, place);
     if (state == PUBSUB_MIRROR_NONE) pubsub->mirror.follow_ms = 0;
+}
+
+static void read_count(struct pubsub *pubsub, struct reader *reader)
+{
+    const enum pubsub_kind kind = reader_u8(reader);
+    const struct slice name = reader_sized(reader);
+    const uint32_t mask = reader_u32(reader);
+    struct channel *channel = pubsub_find(pubsub, name, kind);
+    if (channel == NULL) channel = pubsub_make(pubsub, name, kind);
+    pubsub_sync_clear_void(pubsub, channel);
+    for (uint32_t place = 0; place < PUBSUB_PLACE_COUNT; place++)
+        channel->remote[place] = (mask >> place & 1) != 0 ? reader_u32(reader) : 0;
+    CHECK(!reader->bad);
+    pubsub_prune(pubsub, channel);
 }
 
 static void receive_counts(struct core *core, struct reader *reader)
@@ -280,17 +304,13 @@ static void receive_counts(struct core *core, struct reader *reader)
         discard(pubsub, PUBSUB_MIRROR_NONE);
         return;
     }
-    if ((flags & COUNTS_BEGIN) != 0 && mirror->wanted_until_ms != 0)
-        discard(pubsub, PUBSUB_MIRROR_LOADING);
-    while (mirror->state != PUBSUB_MIRROR_NONE && reader->at != reader->end) {
-        const enum pubsub_kind kind = reader_u8(reader);
-        const uint32_t local_count = reader_u32(reader);
-        const uint32_t remote_count = reader_u32(reader);
-        const struct slice name = reader_sized(reader);
-        CHECK(!reader->bad);
-        pubsub_sync_set_count(pubsub, PUBSUB_MIRROR_LOCAL, name, kind, local_count);
-        pubsub_sync_set_count(pubsub, PUBSUB_MIRROR_REMOTE, name, kind, remote_count);
+    if ((flags & COUNTS_BEGIN) != 0) {
+        if (mirror->wanted_until_ms != 0) discard(pubsub, PUBSUB_MIRROR_LOADING);
+        for (uint32_t place = 0; place < PEERS_MAX; place++)
+            pubsub->receivers[place].node_id = reader_u64(reader);
     }
+    while (mirror->state != PUBSUB_MIRROR_NONE && reader->at != reader->end)
+        read_count(pubsub, reader);
     if ((flags & COUNTS_COMPLETE) != 0 && mirror->state == PUBSUB_MIRROR_LOADING)
         mirror->state = PUBSUB_MIRROR_COMPLETE;
 

@@ -8,8 +8,8 @@
  * These BUS_PUBSUB messages never leave the node:
  *
  *   7 FOLLOW   u8 1: the core has a mirror already. It is repeated, because a core under repair drops messages.
- *   8 COUNTS   u64 round, u8 flags (1 begin, 2 complete, 4 end), {u8 kind, u32 local subscribers,
- *              u32 subscribers on other nodes, sized name}...
+ *   8 COUNTS   u64 round, u8 flags (1 begin, 2 complete, 4 end), with begin the u64 node id for each place of a peer,
+ *              {u8 kind, sized name, u32 mask of places, u32 subscribers for each of these}...
  *   9 COUNTED  u64 round, u8 1: the core still wants its mirror */
 #ifndef KV_PUBSUB_PUBSUB_MIRROR_H
 #define KV_PUBSUB_PUBSUB_MIRROR_H
@@ -17,12 +17,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "storage/base/limits.h"
+
 struct core;
 
 enum pubsub_mirror_state { PUBSUB_MIRROR_NONE, PUBSUB_MIRROR_LOADING, PUBSUB_MIRROR_COMPLETE };
 
-/* A mirror's counts are in the channels of its core, as those of two peers at these places. */
-enum pubsub_mirror_place { PUBSUB_MIRROR_LOCAL, PUBSUB_MIRROR_REMOTE };
+/* A mirror has the counts of each peer at the same place as core 0, and those of this node at one more. */
+#define PUBSUB_MIRROR_LOCAL PEERS_MAX
+#define PUBSUB_PLACE_COUNT (PEERS_MAX + 1u)
 
 /* In the cores other than core 0. */
 struct pubsub_mirror {

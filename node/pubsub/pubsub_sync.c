@@ -137,7 +137,7 @@ void pubsub_sync_forget(struct pubsub *pubsub, uint32_t place)
 void pubsub_sync_clear_void(const struct pubsub *pubsub, struct channel *channel)
 {
     if (channel->epoch == pubsub->epoch) return;
-    for (uint32_t place = 0; place < PEERS_MAX; place++) {
+    for (uint32_t place = 0; place < PUBSUB_PLACE_COUNT; place++) {
         if (channel->epoch < pubsub->receivers[place].epoch) channel->remote[place] = 0;
     }
     channel->epoch = pubsub->epoch;
@@ -176,8 +176,8 @@ static void sweep(struct core *core)
     if (pubsub->next_sweep != NULL) core->more = true;
 }
 
-void pubsub_sync_set_count(struct pubsub *pubsub, uint32_t place, struct slice name,
-                           enum pubsub_kind kind, uint32_t count)
+static void set_count(struct pubsub *pubsub, uint32_t place, struct slice name,
+                      enum pubsub_kind kind, uint32_t count)
 {
     struct channel *channel = pubsub_find(pubsub, name, kind);
     if (channel == NULL && count == 0) return;
@@ -204,7 +204,7 @@ enum err pubsub_sync_receive(struct core *core, uint32_t place, struct reader *r
         if (reader->bad || kind >= PUBSUB_KINDS) return ERR_CORRUPT;
         if (name.size > pubsub_name_size_max(kind)) return ERR_CORRUPT;
         if (count == 0 || pubsub->size < size_max || pubsub_find(pubsub, name, kind) != NULL)
-            pubsub_sync_set_count(pubsub, place, name, kind, count);
+            set_count(pubsub, place, name, kind, count);
     }
     struct pubsub_receiver *receiver = &pubsub->receivers[place];
     receiver->sequence = sequence;

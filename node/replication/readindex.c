@@ -7,6 +7,7 @@
 #include "node/replication/leader.h"
 #include "node/replication/repair/loss.h"
 #include "node/runtime/context.h"
+#include "node/session/session.h"
 #include "node/session/sessions.h"
 #include "raft/lease.h"
 #include "raft/resync.h"
@@ -82,6 +83,25 @@ enum readindex_state readindex_ready(struct core *core, struct head_read *wait)
     if (state == READINDEX_WAITS && is_late) state = READINDEX_FAILED;
     if (state != READINDEX_WAITS) *wait = (struct head_read){0};
     return state;
+}
+
+bool readindex_has_serving_leader(struct core *core)
+{
+    const struct peer *leader = leader_peer(core);
+    return leader != NULL && leader->level >= WIRE_LEVEL_FINALIZE;
+}
+
+bool readindex_defer_to_leader(struct core *core, struct session *session)
+{
+    struct head *head = &session->head;
+    if (head->read.index == 0 || !readindex_has_serving_leader(core)) return false;
+    if (readindex_can_apply(core) && core->now_ms - head->read.since_ms < core->config->park_ms)
+        return false;
+
+    head->read = (struct head_read){0};
+    session->indexed_size = 0;
+    head->is_lagging = core->more = true;
+    return true;
 }
 
 /* ---- the leader --------------------------------------------------------------------------------------- */

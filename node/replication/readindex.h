@@ -29,6 +29,7 @@
 #include "storage/base/limits.h"
 
 struct core;
+struct session;
 
 enum readindex_state {
     READINDEX_WAITS,
@@ -88,6 +89,12 @@ enum readindex_state readindex_get(const struct core *core, uint64_t ticket, uin
 /* All of it for one read: begins all zero; call it until it says no more WAITS. OK: what is applied here is new enough
  * now. FAILED, or OK: it is all zero again. FAILED also when this node does not catch up for as long as `park`. */
 enum readindex_state readindex_ready(struct core *core, struct head_read *wait);
+
+/* For the head command of @session, while readindex_ready() says WAITS. If the leader has answered, but this replica
+ * cannot catch up or has not done so within `park`, sets head.is_lagging and returns true: dispatch it again. */
+bool readindex_defer_to_leader(struct core *core, struct session *session);
+/* True if such a read can be forwarded. A leader of release 0.5 would reject or block on some of them. */
+bool readindex_has_serving_leader(struct core *core);
 
 /* Once before and once after sessions run in a turn. */
 void readindex_turn(struct core *core);

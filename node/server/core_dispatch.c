@@ -137,6 +137,8 @@ static NOINLINE enum where where_follower(struct core *core, const struct sessio
                        (session->mode == CLIENT_MODE_CLUSTER || session->redirects);
     if (session->head.task.is_long) state.reads_old = state.reads_here = false;
     state.searches_here = command->plan == PLAN_SEARCH && can_search(core, &session->head);
+    state.is_lagging = session->head.is_lagging && session->head.query == NULL &&
+                       readindex_has_serving_leader(core);
     state.has_leader = leader != NULL;
     state.redirects = leader != NULL && core_sends_away(core, session, leader);
     return where_runs(command, &state);
@@ -235,7 +237,10 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
     if (is_indexed) {
         if (session->wait_count > 0) return core_defer(session, WAIT_PIPELINE);
         const enum readindex_state state = read_state(shard->core, shard, session);
-        if (state == READINDEX_WAITS) return core_defer(session, WAIT_READ_INDEX);
+        if (state == READINDEX_WAITS)
+            return core_defer(session, readindex_defer_to_leader(shard->core, session)
+                                           ? WAIT_RUNNING
+                                           : WAIT_READ_INDEX);
         if (state == READINDEX_FAILED && session->client.is_worker &&
             leader_peer(shard->core) == NULL)
             return core_park(shard->core, session, call);
@@ -376,10 +381,8 @@ static NOINLINE enum core_result read_locally(struct shard *shard, struct sessio
 static enum core_result execute(struct core *core, struct session *session, const struct call *call)
 {
     struct shard *shard = group_of(core);
-    if (shard->is_sharded &&
-        global_change_matches(core, session, call->command, call->args, call->count))
-        return done_or(global_change_run(core, session, call->args, call->count), session,
-                       WAIT_PEERS);
+    if (shard->is_sharded && global_change_matches(core, session, call))
+        return done_or(global_change_run(core, session, call), session, WAIT_PEERS);
     const enum where where = where_of(core, shard, session, call);
     if (where <= WHERE_INDEXED && session_is_forwarding(session))
         return follow_forwarded(core, session, call);
@@ -722,6 +725,7 @@ static FLATTEN NOINLINE enum core_result run_sharded(struct core *core, struct s
         if (refusal != NULL) return reject_routed(session, refusal, closes);
         if (command->kind == COMMAND_SCRIPT || command->kind == COMMAND_TRANSACTION)
             routed_limit_script(session);
+        head->slots.is_global = core->shard->id == 0 && global_is_transaction(core, call);
     }
     if (head->is_wrong_shard)
         return is_client ? core_park(core, session, call) : return_to_origin(session);

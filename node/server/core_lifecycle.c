@@ -252,6 +252,7 @@ void core_destroy(struct core *core)
     }
     while (!list_empty(&core->proxies->all)) {
         struct session *proxy = LIST_ITEM(core->proxies->all.next, struct session, all);
+        query_drop(proxy);
         login_close(core, proxy);
         session_destroy(proxy);
     }

@@ -7,6 +7,7 @@ enum where where_runs(const struct command *command, const struct where_state *s
     const bool is_follower_read = state->reads_here && is_read && (flags & CMD_ALONE) == 0;
     /* The first matching rule wins. */
     if (state->is_lost) return WHERE_PARKED; /* A topology without a leader is useless. */
+    if (state->is_lagging) return state->is_proxy ? WHERE_RETURNED : WHERE_FORWARDED;
     if (state->is_sliced) return WHERE_SLICES;
     if ((flags & CMD_LOCAL) != 0) return WHERE_LOCAL;
     if (state->leads) return WHERE_LEADER;

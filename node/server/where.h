@@ -33,8 +33,9 @@ struct where_state {
     bool reads_old;
     bool reads_here;    /* The client requested follower reads (READONLY). */
     bool searches_here; /* The command is a search, and this replica can serve it. */
-    bool has_leader;    /* This node is connected to the leader. */
-    bool redirects;     /* The client can follow a redirect to the leader. */
+    bool is_lagging; /* This replica is too far behind for the read, and the leader can serve it. */
+    bool has_leader; /* This node is connected to the leader. */
+    bool redirects;  /* The client can follow a redirect to the leader. */
 };
 
 enum where where_runs(const struct command *command, const struct where_state *state);

@@ -78,8 +78,10 @@ struct head_slots {
     uint8_t database, hint; /* Of a redirect. */
     bool is_sampled, has_sample, is_crossing; /* For the count of cross-slot commands. */
     bool is_partial;                          /* A flush applies only to the slots of this shard. */
-    /* For a script without keys on the Cluster port (node/replication/discovery/slot_share.h). */
-    bool has_no_share;       /* It fails if it uses a command on all keys. */
+    bool is_global; /* A transaction that shard 0 executes wherever its keys are. */
+    /* For a script or transaction without keys on the Cluster port (node/replication/discovery/slot_share.h). */
+    bool covers_share;       /* On the client's node: a global change is one of them. */
+    bool has_no_share;       /* In the shard: it fails if it uses a command on all keys. */
     uint64_t skipped_shards; /* Such commands skip these. */
     uint64_t until_ms;       /* End of the wait for a slot that is about to arrive. */
     /* Progress of a scan for the owned keys, and the ownership version at which it began. */
@@ -112,6 +114,7 @@ struct head {
     bool is_shown;           /* Already sent to monitors. */
     bool wants_alone;        /* The command needs an empty open batch. */
     bool is_wrong_shard;     /* This shard does not own the command's slot. Nothing was executed. */
+    bool is_lagging;         /* The leader serves this read, because this replica is behind. */
     uint8_t shard_hint;      /* With is_wrong_shard: the probable owner, or SHARD_NONE. */
     struct kvlock_waiter *lock; /* Waiting in KV.LOCK (kvlock.h); NULL: not. */
     struct blocked *blocked;    /* Waiting for an element (blocking.h); NULL: not. */

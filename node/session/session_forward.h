@@ -46,6 +46,8 @@ struct session_proxy {
     uint64_t origin_incarnation;
     uint64_t origin_slow_us; /* The option slowlog-log-slower-than of that node. */
     uint64_t origin_term;    /* FORWARD_HAS_TERM of the last request; 0: none. */
+    uint64_t client_node;    /* On the Cluster port: the client's node, by its id in shard 0. */
+    void (*drop_query)(struct session *proxy); /* Set while it has a head.query. */
     uint32_t origin_epoch;
     bool moved; /* A request of this epoch was not executed, so neither are the following ones. */
     bool wants_index;     /* FORWARD_WANTS_INDEX (node/replication/forwarding/forward.h). */

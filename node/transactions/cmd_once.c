@@ -409,10 +409,16 @@ static struct slice first_key_of(const struct eval *eval)
     return key.size > 0 ? key : slice_text(SLOT_0_KEY);
 }
 
+/* True if the router has chosen the shard by something else than this command's first key. */
+static bool may_be_elsewhere(const struct eval *eval)
+{
+    return eval->whole != NULL || eval->session->head.slots.is_global;
+}
+
 /* Returns the command's first key if another shard than its transaction's coordinator must keep the record. */
 static struct slice foreign_key_of(const struct eval *eval)
 {
-    if (eval->whole == NULL || !planner_is_active(eval) ||
+    if (!may_be_elsewhere(eval) || !planner_is_active(eval) ||
         !cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE))
         return (struct slice){0};
     const struct slice key = first_key_of(eval);
@@ -426,7 +432,7 @@ static struct slice foreign_key_of(const struct eval *eval)
 static NOINLINE bool is_owned(struct eval *eval, const struct slice *inner)
 {
     const struct command *command = command_find(inner[0]);
-    const bool looks_within = eval->whole != NULL &&
+    const bool looks_within = may_be_elsewhere(eval) &&
                               cluster_version_has(eval->shard, WIRE_LEVEL_FINALIZE);
     const struct slice key = looks_within ? first_key_of(eval)
                                           : getkeys_first(command, inner, eval->count - 3);

@@ -435,9 +435,6 @@ void cmd_exec_parts(struct eval *eval)
     } else if (!eval_job_resume(eval)) {
         run_exec(eval);
     }
-    if (eval->command->routing == ROUTING_GLOBAL && eval->shard->id == 0 &&
-        eval->shard->ownership != NULL && eval->write_set == NULL)
-        ownership_keep(eval);
     if (eval->shard->jobs.uploads != NULL && eval->write_set == NULL && !eval->waits)
         uploads_drop(&eval->shard->jobs, eval->session->id);
 }

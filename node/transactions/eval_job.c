@@ -122,8 +122,7 @@ static void run_unsliceable(struct eval *part)
         run_and_note_flush(part);
         return;
     }
-    if (job_is_distributed(job->job) && job->command->routing == ROUTING_GLOBAL &&
-        job->shard->id == 0) {
+    if (job_is_distributed(job->job) && job->session->head.slots.is_global) {
         eval_script_change_in_job(part);
         return;
     }

@@ -43,6 +43,34 @@ class GlobalState(unittest.TestCase):
             for sha in (cached, loaded):
                 self.assertRaisesRegex(ReplyError, "NOSCRIPT", call, "EVALSHA", sha, 1, key)
 
+    def test_kv_txn_and_kv_once_change_functions_with_keys_in_any_shard(self):
+        call = self.client.call
+        self.split()
+        call("ACL", "SETUSER", "app", "on", ">secret", "allkeys", "+@all", "-multi", "-exec")
+        call("AUTH", "app", "secret")
+        version = 0
+        for key in KEYS:
+            for wrap in (lambda *words: [words], lambda *words: [("KV.ONCE", "c", version, *words)] * 2):
+                version += 1
+                load = ("FUNCTION", "LOAD", "REPLACE", LIBRARY % version)
+                count = int(call("GET", key) or 0) + 1
+                for reply in self.client.pipeline(wrap("KV.TXN", "THEN", 2, 2, "INCR", key, 4, *load)):
+                    self.assertEqual(reply, [1, [count, b"lib"]])
+                self.assertEqual([version] * 2, [call("FCALL", "f", 1, key) for key in KEYS])
+
+        # A repetition gets the first reply, although the library no longer exists, also inside a transaction.
+        delete = ("KV.ONCE", "d", 1, "FUNCTION", "DELETE", "lib")
+        self.assertEqual(["OK", "OK"], self.client.pipeline([delete, delete]))
+        for key in KEYS:
+            self.assertRaisesRegex(ReplyError, "not found", call, "FCALL", "f", 1, key)
+        call("ACL", "SETUSER", "app", "+@all")
+        for key in KEYS:
+            self.assertEqual("OK", self.client.pipeline([("MULTI",), ("INCR", key), delete, ("EXEC",)])[-1][1])
+            sha = call("SCRIPT", "LOAD", "return 8")
+            call("KV.TXN", "IF", 1, "EXISTS", key, "THEN", 1, 2, "SCRIPT", "FLUSH")
+            for other in KEYS:
+                self.assertRaisesRegex(ReplyError, "NOSCRIPT", call, "EVALSHA", sha, 1, other)
+
     def test_a_revocation_applies_inside_scripts(self):
         self.split()
         self.client.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all")

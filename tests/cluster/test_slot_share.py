@@ -77,5 +77,72 @@ class Transactions(unittest.TestCase):
             self.assertRegex(" | ".join(replies), r"^\[?1\]? \| .*reload the topology.* \| \[?0\]?$")
 
 
+class WithoutKeys(unittest.TestCase):
+    """The first node leads shard 0, the second one shard 1, and the third is no master. Each has other subscribers."""
+
+    CALL = "return redis.pcall(unpack(ARGV))"
+    READS = [("DBSIZE",), ("KEYS", "*"), ("SCAN", 0, "COUNT", 1000)]
+    MESSAGES = [("PUBLISH", "news", 1), ("PUBSUB", "NUMSUB", "news"), ("PUBSUB", "NUMPAT"), ("PUBSUB", "CHANNELS")]
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(ShardedCluster(3, 2, [0], **PATIENT))
+        cls.cluster.lead(*cls.cluster.nodes[:2])
+        for at, node in enumerate(cls.cluster.nodes):
+            for number in range(at + 1):
+                subscriber = cls.enterClassContext(node.client(PATIENCE))
+                subscriber.pipeline([("SUBSCRIBE", "news"), ("SUBSCRIBE", node.name), ("PSUBSCRIBE", f"n{'?' * number}*")])
+
+    def setUp(self):
+        self.everywhere = self.enterContext(self.cluster.nodes[0].client(PATIENCE))
+        self.clients = [self.enterContext(Client(node.cluster_client_port, PATIENCE)) for node in self.cluster.nodes]
+        wait_until("the topology is current", lambda: all(
+            client.call("CLUSTER", "SLOTS") and isinstance(client.pipeline([("DBSIZE",)])[0], int) for client in self.clients))
+        self.fill()
+
+    def fill(self):
+        self.everywhere.pipeline([("SET", i, i) for i in range(KEY_COUNT)])
+
+    def forms(self, command):
+        return {"directly": [command],
+                "in a script": [("EVAL", self.CALL, 0, *command)],
+                "in MULTI": [("MULTI",), command, ("EXEC",)],
+                "beside SCRIPT LOAD": [("MULTI",), ("SCRIPT", "LOAD", "return 1"), command, ("EXEC",)],
+                "beside FUNCTION FLUSH": [("MULTI",), ("FUNCTION", "FLUSH"), command, ("EXEC",)]}
+
+    @staticmethod
+    def answer(client, commands):
+        def unordered(reply):
+            return sorted(map(unordered, reply), key=repr) if isinstance(reply, list) else str(reply)
+        reply = client.pipeline(commands)[-1]
+        return unordered(reply[-1] if len(commands) > 1 and isinstance(reply, list) else reply)
+
+    def test_reads_and_counts_of_subscribers_agree(self):
+        for at, client in enumerate(self.clients):
+            self.assertEqual(client.call("PUBSUB", "NUMSUB", "news"), [b"news", at + 1])
+            for command in self.READS + self.MESSAGES:
+                answers = {form: self.answer(client, commands) for form, commands in self.forms(command).items()}
+                self.assertEqual(answers, dict.fromkeys(answers, answers["directly"]), (at, command))
+
+    def test_a_flush_deletes_the_keys_of_its_node(self):
+        for at, client in enumerate(self.clients):
+            outcomes = {}
+            for form, commands in self.forms(("FLUSHDB",)).items():
+                self.fill()
+                own_count = client.call("DBSIZE")
+                outcomes[form] = self.answer(client, commands)
+                self.assertEqual(self.everywhere.call("DBSIZE"), KEY_COUNT - own_count, (at, form))
+            self.assertEqual(outcomes, dict.fromkeys(outcomes, outcomes["directly"]), at)
+
+    def test_a_node_that_is_no_master_finds_a_random_key(self):
+        for form, commands in self.forms(("RANDOMKEY",)).items():
+            self.assertRegex(self.answer(self.clients[2], commands), r"^b'\d+'$", form)
+
+    def test_a_forwarded_script_is_subject_to_the_rules_of_the_port(self):
+        for client in self.clients:
+            for script in "#!lua flags=no-cluster\nreturn 1", "return redis.call('select', 1)":
+                self.assertRegex(self.answer(client, [("EVAL", script, 0)]), "on cluster|in cluster mode")
+
+
 if __name__ == "__main__":
     harness.main()

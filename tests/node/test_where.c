@@ -52,6 +52,14 @@ TEST(where, what_takes_many_turns_runs_where_it_is_asked)
     EXPECT_EQ(where("cluster", (struct where_state){.is_sliced = true}), WHERE_SLICES);
 }
 
+TEST(where, a_replica_that_lags_leaves_its_reads_to_the_leader)
+{
+    struct where_state state = {.is_sliced = true, .is_lagging = true, .redirects = true};
+    EXPECT_EQ(where("keys", state), WHERE_FORWARDED);
+    state.is_proxy = true;
+    EXPECT_EQ(where("keys", state), WHERE_RETURNED);
+}
+
 TEST(where, a_map_of_the_cluster_waits_for_a_leader)
 {
     EXPECT_EQ(where("cluster", (struct where_state){.is_lost = true}), WHERE_PARKED);

@@ -11,6 +11,7 @@
 #include "node/commands/getkeys.h"
 #include "node/commands/multi/txn_inner.h"
 #include "node/commands/subcommand.h"
+#include "node/commands/within.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval.h"
 #include "node/engine/jobs/write_set.h"
@@ -260,8 +261,11 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;
-    queued->changes_scripts = traits_has(command, TRAIT_MANAGES_SCRIPTS) &&
-                              (subcommand_flags(command, args, count) & SUBCOMMAND_GLOBAL) != 0;
+    queued->changes_scripts = traits_has(command, TRAIT_MANAGES_SCRIPTS)
+                                  ? (subcommand_flags(command, args, count) & SUBCOMMAND_GLOBAL) !=
+                                        0
+                                  : command->kind != COMMAND_ORDINARY &&
+                                        within_changes_functions(command, args, count);
     txn->changes_scripts |= queued->changes_scripts;
     if (writes && !queued->is_local && command->kind != COMMAND_ORDINARY)
         txn->script_end = txn->count;

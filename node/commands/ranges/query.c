@@ -83,6 +83,7 @@ static void query_free(struct query *query)
     buf_close(&query->to);
     buf_close(&query->pattern);
     buf_close(&query->gathered);
+    buf_close(&query->forwarded_reply);
     mem_free(query->part);
     mem_free(query);
 }
@@ -211,7 +212,12 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
     if (is_recent) session->head.read = (struct head_read){0};
     const enum readindex_state state = is_recent ? READINDEX_OK
                                                  : readindex_ready(core, &session->head.read);
-    if (state == READINDEX_WAITS) return QUERY_MORE;
+    if (state == READINDEX_WAITS) {
+        /* Local reads fall back to this replica's state instead. */
+        if (!readindex_is_spared(core) && readindex_defer_to_leader(core, session))
+            eval_defer(eval, WAIT_RUNNING);
+        return QUERY_MORE;
+    }
     if (state == READINDEX_FAILED) {
         is_recent = query->part == NULL && readindex_is_spared(core);
         if (!is_recent) return query_error(eval, READINDEX_FAILED_TEXT);
@@ -413,7 +419,7 @@ static enum query_result handle_read_error(struct query *query, struct eval *eva
                      "client %s: the range at revision %" PRIu64
                      " was aborted by a disk read error; closing the connection",
                      eval->session->address, query->revision);
-        eval->session->closing = true;
+        query->is_truncated = true;
         return QUERY_DONE;
     }
     if (err != ERR_NOT_FOUND) {
@@ -726,7 +732,7 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
                      "a range at revision %" PRIu64 " had %" PRIu64 " keys, and %" PRIu64
                      " when it was sent; run kvctl check",
                      query->revision, query->count, query->done);
-        eval->session->closing = true;
+        query->is_truncated = true;
     }
     return QUERY_DONE;
 }
@@ -781,7 +787,8 @@ void query_take_over(struct eval *eval)
 
 bool query_has_begun(const struct session *session)
 {
-    return session->head.query != NULL && session->head.query->has_begun;
+    return session->head.query != NULL && session->head.query->has_begun &&
+           !session_is_proxy(session);
 }
 
 void query_drop(struct session *session)
@@ -837,10 +844,34 @@ static void add_slice(struct core *core, struct session *session, bool is_done)
     replies_add_part(core, session, is_last, tracking_is_listening(session));
 }
 
+/* A forwarded reply travels whole, so one that a client of this node would get in pieces may be too large. */
+static enum query_result run_forwarded_slice(struct query *query, struct eval *eval,
+                                             int64_t *budget)
+{
+    struct buf *reply = &query->forwarded_reply;
+    struct buf *out = eval->out;
+    eval->session->proxy.drop_query = query_drop;
+    eval->out = reply;
+    query->reply_begin = 0;
+    const enum query_result result = run_slice(query, eval, budget);
+    eval->out = out;
+    if (query->is_truncated || reply->size > shard_reply_limit(eval->shard)) {
+        query->is_truncated = false;
+        query_close_pasts(query);
+        return query_error(eval, READINDEX_FAILED_TEXT);
+    }
+
+    if (result == QUERY_DONE) {
+        buf_append(out, reply->data, reply->size);
+        buf_close(reply);
+    }
+    return result;
+}
+
 bool query_takes(const struct session *session, const struct command *command,
                  const struct slice *args, uint32_t count)
 {
-    if (command->query == QUERY_NONE || session_is_proxy(session)) return false;
+    if (command->query == QUERY_NONE) return false;
     /* Without AT, the command reads the newest value, like GET. */
     if (command->query == QUERY_POINT) return count > 2 || session->head.query != NULL;
     if (command->query != QUERY_SLOT) return true;
@@ -870,15 +901,18 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     const int64_t given = budget;
     const uint64_t before = session_end(session);
     query->reply_begin = query->has_begun ? UINT64_MAX : eval.out->size;
-    const enum query_result result = run_slice(query, &eval, &budget);
+    const enum query_result result = session_is_proxy(session)
+                                         ? run_forwarded_slice(query, &eval, &budget)
+                                         : run_slice(query, &eval, &budget);
     shard->work.query_left -= given - budget;
+    if (query->is_truncated) session->closing = true;
     if (session_end(session) != before || result == QUERY_DONE)
         add_slice(core, session, result == QUERY_DONE);
     if (result != QUERY_DONE) {
         const enum wait_reason reason = wait_of(query, session);
         if (reason == WAIT_RUNNING) core->more = true;
         if (session->head.next_wait == WAIT_NONE) session_defer(session, reason);
-        if (eval.waits) query_drop(session); /* Another shard has the keys. */
+        if (eval.waits) query_drop(session); /* Another shard or the leader serves it. */
         return false;
     }
     shard->read_count++;

@@ -6,6 +6,9 @@
  * reply leaves while it is made: first a range is counted, then its elements follow as fast as the client takes them.
  * So neither the size of a range nor a slow client costs memory.
  *
+ * A follower that lags forwards the command instead (readindex_defer_to_leader()). The leader then builds the whole
+ * reply before it sends it, up to output-limit.
+ *
  * Whoever reads a range in pages asks for the next one at the revision of the first, from the key behind the last. The
  * keys of a page are kept for some seconds for that, so that they need not be found in the log again.
  *

@@ -116,7 +116,8 @@ bool query_parse(struct query *query, struct eval *eval)
 {
     if (!parse(query, eval)) return false;
     if (query->options.token_arg == 0) return true;
-    if (query->kind == QUERY_RANGE && !eval->session->client.is_routed)
+    if (query->kind == QUERY_RANGE && !eval->session->client.is_routed &&
+        !session_is_proxy(eval->session))
         return eval_error(eval, "ERR a revision token cannot be used after KV.ROUTE");
     query->part = token_part_create(eval, eval->args[query->options.token_arg]);
     return query->part != NULL;

@@ -403,6 +403,9 @@ static COLD void deliver_verdict(struct eval *eval)
 {
     struct head *head = &eval->session->head;
     struct head_slots *slots = &head->slots;
+    /* Shard 0 is never removed, so it can coordinate even without slots. */
+    if (slots->verdict == VERDICT_REDIRECT && slots->is_global)
+        slots->verdict = VERDICT_DISTRIBUTED;
     if (slots->verdict == VERDICT_REDIRECT && awaits_arrival(eval)) slots->verdict = VERDICT_WAIT;
     eval_defer(eval, slots->verdict == VERDICT_WAIT ? WAIT_MIGRATION : WAIT_ROUTING);
     if (slots->verdict == VERDICT_DISTRIBUTED) distributed_promote(eval);
@@ -448,14 +451,6 @@ void ownership_note_locked(const struct eval *eval, bool is_in_doubt)
 void ownership_distribute(struct eval *eval)
 {
     if (!refuse_partial(eval, eval->selected)) eval_defer(eval, WAIT_RUNNING);
-}
-
-/* Shard 0 is never removed, so it can coordinate even without slots. */
-void ownership_keep(struct eval *eval)
-{
-    struct head_slots *slots = &eval->session->head.slots;
-    CHECK(eval->shard->id == 0);
-    if (slots->verdict == VERDICT_REDIRECT) slots->verdict = VERDICT_DISTRIBUTED;
 }
 
 bool ownership_await_intents(struct eval *eval, const struct slice *range)

@@ -27,9 +27,6 @@ bool ownership_admits_flush(struct eval *eval, uint32_t *databases);
 void ownership_note_locked(const struct eval *eval, bool is_in_doubt);
 /* The command needs a distributed transaction, whatever its keys are. It must return. */
 void ownership_distribute(struct eval *eval);
-/* Call after an attempt at a command that only shard 0 can execute. If its first key is in another shard, it becomes a
- * distributed transaction. */
-void ownership_keep(struct eval *eval);
 
 /* For queries and feeds, which read this replica's state without being evaluated. False: the command belongs to another
  * shard (eval.waits), or an error was replied. */

@@ -7,6 +7,12 @@
 #include "node/runtime/sharding.h"
 #include "node/session/session.h"
 
+uint64_t report_client_node(const struct core *core, const struct session *session)
+{
+    CHECK(session->mode == CLIENT_MODE_CLUSTER);
+    return session_is_proxy(session) ? session->proxy.client_node : report_origin(core, session);
+}
+
 void report_send(struct core *core, uint64_t node, struct buf *body)
 {
     bus_send(core, (struct bus_address){.node = node}, BUS_REPORT, buf_slice(body));

@@ -21,6 +21,8 @@ enum report_kind {
 
 /* Returns the node that sent the commands of @session to this core, by its id in shard 0. */
 uint64_t report_origin(const struct core *core, const struct session *session);
+/* Returns the node whose Cluster port has the client of @session, likewise. */
+uint64_t report_client_node(const struct core *core, const struct session *session);
 /* Takes @body. */
 void report_send(struct core *core, uint64_t node, struct buf *body);
 

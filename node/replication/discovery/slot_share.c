@@ -1,5 +1,6 @@
 #include "node/replication/discovery/slot_share.h"
 
+#include "node/engine/cluster_version.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/replication/bus/topology.h"
 #include "node/replication/forwarding/workers.h"
@@ -291,6 +292,23 @@ void slot_share_note_error(struct core *core, const struct session *session)
 {
     struct slot_shares *state = state_of(core);
     if (state != NULL) state->informed[session->id % SESSION_COUNT] = session->id;
+}
+
+void slot_share_put_limit(struct core *core, const struct session *session, struct buf *out)
+{
+    const struct slot_shares *state = state_of(core);
+    CHECK(state != NULL);
+
+    /* A shard of release 0.5 would answer KEYS for an empty share. */
+    if (state->own.shards == 0 && !cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE)) return;
+    if (!slot_share_is_stale(core, session)) buf_u64(out, state->shards & ~state->own.shards);
+}
+
+void slot_share_note_reply(struct core *core, const struct session *session, struct slice reply)
+{
+    const struct slice error = slice_text(SLOT_SHARE_STALE_TEXT);
+    if (memmem(reply.data, reply.size, error.data, error.size) != NULL)
+        slot_share_note_error(core, session);
 }
 
 void slot_share_close(struct core *core)

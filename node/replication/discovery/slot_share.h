@@ -29,6 +29,9 @@
     "CLUSTERDOWN this node is not a master: the command was not executed, reload the topology "    \
     "with CLUSTER SLOTS and start again on every master"
 
+/* Wraps a request for a shard together with the slots that it covers (node/sharding/router/routed.h). */
+#define SLOT_SHARE_WRAPPER "\r\nGATHER"
+
 struct session;
 
 struct slot_share {
@@ -54,6 +57,12 @@ bool slot_share_host_differs(struct core *core, const struct session *session, u
 bool slot_share_is_stale(struct core *core, const struct session *session);
 /* Call when @session has been sent one of the errors above. */
 void slot_share_note_error(struct core *core, const struct session *session);
+
+/* For a script or transaction without keys. Most use no command on all keys, so only their shard can reject them.
+ * Appends the argument of SLOT_SHARE_WRAPPER: the u64 shards to skip, or nothing if such commands must fail. */
+void slot_share_put_limit(struct core *core, const struct session *session, struct buf *out);
+/* Call with the reply to a request for which that appended nothing. */
+void slot_share_note_reply(struct core *core, const struct session *session, struct slice reply);
 
 void slot_share_receive(struct core *core, const struct bus_message *message);
 void slot_share_close(struct core *core);

@@ -4,6 +4,7 @@
 
 #include "node/acl/login.h"
 #include "node/engine/shard.h"
+#include "node/replication/bus/report.h"
 #include "node/replication/forwarding/relay.h"
 #include "node/replication/leader.h"
 #include "node/replication/readindex.h"
@@ -312,6 +313,7 @@ static bool send_login(struct core *core, struct session *session, struct peer *
     if (peer->level >= WIRE_LEVEL_FINALIZE) {
         buf_u8(out, session->no_touch);
         buf_u8(out, session->client.is_tracking);
+        buf_u64(out, session->mode == CLIENT_MODE_CLUSTER ? report_client_node(core, session) : 0);
     } else if (peer->level >= WIRE_LEVEL_LARGE && session->no_touch) {
         buf_u8(out, 1);
     }

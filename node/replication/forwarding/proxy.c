@@ -41,6 +41,7 @@ static void drop(struct core *core, struct session *proxy)
     }
     hashtable_remove(&core->proxies->table, &proxy->link);
     core->proxies->count--;
+    if (proxy->head.query != NULL) proxy->proxy.drop_query(proxy);
     login_close(core, proxy);
     session_destroy(proxy);
 }
@@ -90,6 +91,8 @@ static bool read_client(struct session *proxy, struct reader *reader)
     const bool is_for_exec = reader_u8(reader) != 0;
     proxy->no_touch = reader->at != reader->end && reader_u8(reader) != 0;
     proxy->client.is_tracking = reader->at != reader->end && reader_u8(reader) != 0;
+    proxy->proxy.client_node = reader->at != reader->end ? reader_u64(reader) : 0;
+    proxy->mode = proxy->proxy.client_node != 0 ? CLIENT_MODE_CLUSTER : CLIENT_MODE_STANDALONE;
     if (reader->bad || name.size > CLIENT_TEXT_SIZE_MAX) return false;
     traceparent_drop(proxy);
     if (!traceparent_set(proxy, trace, is_for_exec)) return false;

@@ -9,6 +9,7 @@
 
 #include "node/replication/bus/bus.h"
 
+struct call;
 struct command;
 struct session;
 
@@ -19,12 +20,14 @@ bool global_is_synced(struct core *core, uint32_t shard);
 bool global_is_change(const struct command *command, const struct slice *args, uint32_t count);
 bool global_contains_change(const struct command *command, const struct slice *args,
                             uint32_t count);
+/* True for an EXEC, KV.TXN or KV.ONCE that shard 0 executes wherever its keys are, because it changes scripts or
+ * functions. From WIRE_LEVEL_FINALIZE on. */
+bool global_is_transaction(const struct core *core, const struct call *call);
 /* Returns true if this is a client's command that changes the replicated state of a sharded cluster. */
 bool global_change_matches(const struct core *core, const struct session *session,
-                           const struct command *command, const struct slice *args, uint32_t count);
+                           const struct call *call);
 /* Executes such a command, and adds its reply when all shards have the change. Call again while it returns false. */
-bool global_change_run(struct core *core, struct session *session, const struct slice *args,
-                       uint32_t count);
+bool global_change_run(struct core *core, struct session *session, const struct call *call);
 
 /* Core 0: repeats CONFIG SET or CONFIG RESETSTAT in the other cores of this node. */
 void global_share_options(struct core *core);

@@ -3,11 +3,14 @@
  * The command runs in an upstream session of shard 0, so that its reply can be held wherever the leader is. This node
  * then catches up with shard 0, which gives it the change and the current list of shards, and copies to those. */
 #include "node/acl/login.h"
+#include "node/commands/call.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/within.h"
+#include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/readindex.h"
 #include "node/runtime/context.h"
@@ -28,7 +31,8 @@ struct change {
     struct buf reply; /* Empty until shard 0 has replied. */
     uint64_t round;   /* 0: not started. */
     uint64_t until_ms;
-    bool must_copy; /* It does more than load scripts. */
+    bool must_copy;   /* It does more than load scripts. */
+    bool lacks_share; /* See slot_share_note_reply(). */
 };
 
 bool global_is_change(const struct command *command, const struct slice *args, uint32_t count)
@@ -50,11 +54,21 @@ bool global_contains_change(const struct command *command, const struct slice *a
     return found;
 }
 
-bool global_change_matches(const struct core *core, const struct session *session,
-                           const struct command *command, const struct slice *args, uint32_t count)
+bool global_is_transaction(const struct core *core, const struct call *call)
 {
-    return global_is_change(command, args, count) && !session_is_upstream(session) &&
-           !session_is_proxy(session) && core->sharding->map != NULL;
+    const struct command *command = call->command;
+    if (command->kind == COMMAND_TRANSACTION) return command->routing == ROUTING_GLOBAL;
+    return within_changes_functions(command, call->args, call->count) &&
+           cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE);
+}
+
+bool global_change_matches(const struct core *core, const struct session *session,
+                           const struct call *call)
+{
+    if (session_is_upstream(session) || session_is_proxy(session) || core->sharding->map == NULL)
+        return false;
+    return global_is_change(call->command, call->args, call->count) ||
+           (call->command->kind != COMMAND_ORDINARY && global_is_transaction(core, call));
 }
 
 static void destroy(struct change *change)
@@ -74,12 +88,12 @@ void global_change_reap(struct core *core, bool is_all)
 }
 
 static void examine(struct core *core, const struct session *session, struct change *change,
-                    const struct slice *args, uint32_t count)
+                    const struct call *call)
 {
     struct within within;
     struct getkeys_part part;
     struct tracker *tracker = tracking_of(session);
-    within_init(&within, command_find_trusted(args[0]), args, count);
+    within_init(&within, call->command, call->args, call->count);
     for (const struct command *command; (command = within_next(&within, &part)) != NULL;) {
         if (global_is_change(command, part.args, part.count))
             change->must_copy |= (subcommand_flags(command, part.args, part.count) &
@@ -91,8 +105,25 @@ static void examine(struct core *core, const struct session *session, struct cha
     within_close(&within);
 }
 
+static void send_for_share(struct core *core, const struct session *session, struct change *change,
+                           const struct call *call)
+{
+    struct buf limit = {0};
+    struct buf args = {0};
+    slot_share_put_limit(core, session, &limit);
+    change->lacks_share = limit.size == 0;
+
+    const struct slice wrapper[] = {slice_text(SLOT_SHARE_WRAPPER), buf_slice(&limit)};
+    buf_append(&args, wrapper, sizeof wrapper);
+    buf_append(&args, call->args, call->count * sizeof *call->args);
+    rpc_send(core, &change->rpc, change->rpc.to, (const struct slice *)(void *)args.data,
+             (uint32_t)(args.size / sizeof(struct slice)));
+    buf_close(&args);
+    buf_close(&limit);
+}
+
 static struct change *find_or_start(struct core *core, struct session *session,
-                                    const struct slice *args, uint32_t count)
+                                    const struct call *call)
 {
     struct global *global = global_of(core);
     LIST_EACH(struct change, change, &global->changes, all) {
@@ -101,11 +132,15 @@ static struct change *find_or_start(struct core *core, struct session *session,
     struct change *change = mem_zero(sizeof *change);
     list_append(&global->changes, &change->all);
     change->session_id = session->id;
-    examine(core, session, change, args, count);
+    examine(core, session, change, call);
     change->rpc.to = bus_self(core);
     change->rpc.channel = channel_open(core, change->rpc.to, session);
     channel_forget_client(change->rpc.channel);
-    rpc_send(core, &change->rpc, change->rpc.to, args, count);
+    if (session->head.slots.covers_share) {
+        send_for_share(core, session, change, call);
+    } else {
+        rpc_send(core, &change->rpc, change->rpc.to, call->args, call->count);
+    }
     session->login->has_global_change = true;
     return change;
 }
@@ -120,6 +155,7 @@ static bool has_reply(struct core *core, const struct session *session, struct c
     if (result == RPC_REPLY && session->mode == CLIENT_MODE_CLUSTER &&
         slice_equal(reply, slice_text("-ERR Library not found\r\n")))
         reply = slice_text("+OK\r\n");
+    if (result == RPC_REPLY && change->lacks_share) slot_share_note_reply(core, session, reply);
     if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
     if (result == RPC_FAILED)
         resp_put_error(&change->reply, pending_answer_text(SESSION_UNCERTAIN));
@@ -148,11 +184,10 @@ static bool has_changed_nothing(struct slice reply)
            slice_equal(reply, slice_text("_\r\n"));
 }
 
-bool global_change_run(struct core *core, struct session *session, const struct slice *args,
-                       uint32_t count)
+bool global_change_run(struct core *core, struct session *session, const struct call *call)
 {
     if (session_is_forwarding(session)) return false;
-    struct change *change = find_or_start(core, session, args, count);
+    struct change *change = find_or_start(core, session, call);
     if (!has_reply(core, session, change)) return false;
     const enum readindex_state state = has_changed_nothing(buf_slice(&change->reply))
                                            ? READINDEX_OK
@@ -164,7 +199,7 @@ bool global_change_run(struct core *core, struct session *session, const struct 
         resp_put_error(&change->reply, NOT_COPIED_TEXT);
     }
     buf_append(&session->out, change->reply.data, change->reply.size);
-    if (command_find_trusted(args[0])->kind == COMMAND_TRANSACTION)
+    if (call->command->kind == COMMAND_TRANSACTION)
         session_note_exec(session, buf_slice(&change->reply), NULL);
     session_add_wait(session, (struct session_wait){0});
     session->login->has_global_change = false;

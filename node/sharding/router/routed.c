@@ -7,6 +7,7 @@
 #include "node/engine/slots/ownership.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
@@ -14,8 +15,6 @@
 #include "node/sharding/global/global.h"
 #include "node/sharding/router/merge.h"
 #include "storage/base/hash.h"
-
-#define GATHER_NAME "\r\nGATHER"
 
 enum state_flag {
     READONLY = 1,
@@ -159,6 +158,7 @@ void routed_receive(struct core *core, struct session *session, struct slice mes
 void routed_return(struct session *session, enum routed_reason reason)
 {
     const uint8_t hint = session->head.is_wrong_shard ? session->head.shard_hint : SHARD_NONE;
+    query_drop(session);
     if (session_is_proxy(session)) {
         if (session->head.is_wrong_shard) buf_u8(&session->out, hint);
     } else if (session->client.is_routed) {
@@ -207,7 +207,7 @@ NOINLINE const char *routed_refusal(struct core *core, const struct session *ses
 void routed_put_gather(struct slice slots, const struct call *call, struct buf *out)
 {
     resp_put_array(out, ROUTED_WRAP_COUNT + call->count);
-    resp_put_text(out, GATHER_NAME);
+    resp_put_text(out, SLOT_SHARE_WRAPPER);
     resp_put_bulk(out, slots);
     for (uint32_t i = 0; i < call->count; i++) resp_put_bulk(out, call->args[i]);
 }
@@ -216,7 +216,7 @@ bool routed_is_gather(const struct session *session)
 {
     return (session_is_upstream(session) || session_is_proxy(session)) &&
            session->parser.arg_count > ROUTED_WRAP_COUNT &&
-           slice_equal(session->parser.args[0], slice_text(GATHER_NAME));
+           slice_equal(session->parser.args[0], slice_text(SLOT_SHARE_WRAPPER));
 }
 
 void routed_limit_script(struct session *session)

@@ -1,6 +1,7 @@
 /* router_dispatch.c - decides whether a command runs directly, is routed, or is redirected. */
 #include <stdio.h>
 
+#include "node/acl/login.h"
 #include "node/commands/data/cmd_search.h"
 #include "node/commands/multi/txn.h"
 #include "node/commands/ranges/query.h"
@@ -12,6 +13,7 @@
 #include "node/replication/discovery/advertise.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
+#include "node/sharding/global/global.h"
 #include "node/sharding/router/router_cursor.h"
 #include "node/sharding/router/router_search.h"
 #include "node/sharding/router/router_split.h"
@@ -166,13 +168,30 @@ static enum router_result to_owner(struct router *router, struct session *sessio
     return router_queue_add(client, call, target) ? ROUTER_DONE : ROUTER_LATER;
 }
 
-/* For a command without keys on the Cluster port. Release 0.5 limits only scripts. */
-static bool covers_share(const struct core *core, const struct command *command)
+/* True for a script or transaction without keys on the Cluster port. Release 0.5 limits only scripts. */
+static bool covers_share(const struct core *core, const struct session *session,
+                         const struct command *command, struct target target)
 {
-    if (!core->sharding->map->is_split[0]) return false;
+    if (target.kind != TARGET_DATABASE || session->mode != CLIENT_MODE_CLUSTER ||
+        !core->sharding->map->is_split[0])
+        return false;
     return command->kind == COMMAND_SCRIPT ||
            (command->kind == COMMAND_TRANSACTION &&
             cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE));
+}
+
+/* Core 0 sends the transaction to shard 0, wherever its keys are (node/sharding/global/global.h). */
+static NOINLINE enum router_result to_global(struct router *router, struct session *session,
+                                             const struct call *call, struct target target)
+{
+    if (!session->login->has_global_change) {
+        session->head.slots.covers_share = covers_share(router->core, session, call->command,
+                                                        target);
+        if (session->head.slots.covers_share &&
+            !router_scripts_knows_share(router_client_of(router, session)))
+            return ROUTER_LATER;
+    }
+    return direct(session);
 }
 
 static NOINLINE enum router_result to_share(struct router *router, struct session *session,
@@ -240,14 +259,15 @@ NOINLINE FLATTEN enum router_result router_dispatch(struct core *core, struct se
         if ((session->txn != NULL || session->push != NULL || command->kind != COMMAND_ORDINARY) &&
             stays(core, session, call, target))
             return direct(session);
+        if (command->kind != COMMAND_ORDINARY && global_is_transaction(core, call))
+            return to_global(router, session, call, target);
         if (target.kind == TARGET_NODE) return to_node(router, session, call);
     }
     if (target.kind == TARGET_DATABASE && command->plan == PLAN_SEARCH) {
         const enum router_result result = router_search_dispatch(router, session, call);
         if (result != ROUTER_DIRECT) return result;
     }
-    if (target.kind == TARGET_DATABASE && session->mode == CLIENT_MODE_CLUSTER &&
-        covers_share(core, command))
+    if (covers_share(core, session, command, target))
         return to_share(router, session, call, target);
     if (target.kind >= TARGET_SHARDS) {
         if (target.kind == TARGET_SHARDS) return to_shards(router, session, call, target.merge);

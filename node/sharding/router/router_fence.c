@@ -5,6 +5,7 @@
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/bus/rpc.h"
 #include "node/runtime/sharding.h"
+#include "node/sharding/global/global.h"
 #include "node/sharding/router/router_inner.h"
 #include "storage/base/mem.h"
 
@@ -106,8 +107,7 @@ static uint64_t shards_of_part(const struct router *router, uint8_t database,
 static uint64_t shards_of_call(const struct router *router, const struct session *session,
                                const struct call *call)
 {
-    if (txn_large_is_running(session) ||
-        (call->command->kind == COMMAND_TRANSACTION && call->command->routing == ROUTING_GLOBAL))
+    if (txn_large_is_running(session) || global_is_transaction(router->core, call))
         return router->shards;
     const struct shard_migration *migration = &router->core->sharding->map->migration;
     const struct target target = target_of(router, session, call);

@@ -432,9 +432,7 @@ static void deliver(struct router_client *client, struct pending_request *reques
     if (is_first && client->is_exclusive) router_retry_succeeded(client, bytes);
     if (bytes.data[0] == RESP_ERROR && forward_reply_begins(bytes, "-NOSCRIPT"))
         router_scripts_forget(client->router);
-    if (request->lacks_share && memmem(bytes.data, bytes.size, SLOT_SHARE_STALE_TEXT,
-                                       strlen(SLOT_SHARE_STALE_TEXT)) != NULL)
-        slot_share_note_error(client->router->core, session);
+    if (request->lacks_share) slot_share_note_reply(client->router->core, session, bytes);
     if (is_first && request->kind != REQUEST_PLAIN) {
         put_special(client, request, bytes);
     } else {

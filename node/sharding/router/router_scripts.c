@@ -26,7 +26,6 @@
 #include "storage/base/sha1.h"
 
 #define ADD_NAME "\r\nscript-add"
-#define ONCE_COMMAND_AT 3u
 #define SET_COUNT 256u
 #define SET_SIZE 8u
 #define TIMEOUT_MS_MIN 1000u
@@ -304,28 +303,31 @@ void router_scripts_check(const struct router *router)
         CHECK(client->scripts.ticket <= scripts->sent_ticket);
 }
 
-/* Most scripts without keys use no command on all keys, so only those that do are rejected, by their shard. */
+bool router_scripts_knows_share(struct router_client *client)
+{
+    struct core *core = client->router->core;
+    if (!slot_share_must_wait(core)) return true;
+
+    const struct router_backoff backoff = {.retry_ms = core->now_ms + SHARE_POLL_MS};
+    (void)router_backoff_is_over(client, &backoff); /* It schedules the next attempt. */
+    return false;
+}
+
 bool router_scripts_send_keyless(struct router_client *client, const struct call *call,
                                  struct target target)
 {
-    struct router *router = client->router;
-    struct buf skipped = {0};
+    struct buf limit = {0};
     struct buf request = {0};
-    if (slot_share_must_wait(router->core)) {
-        const struct router_backoff backoff = {.retry_ms = router->core->now_ms + SHARE_POLL_MS};
-        (void)router_backoff_is_over(client, &backoff); /* It schedules the next attempt. */
-        return false;
-    }
-    const struct slot_share share = slot_share_get(router->core);
-    if (share.shards != 0 && !slot_share_is_stale(router->core, client->session))
-        buf_u64(&skipped, router->shards_of[target.database] & ~share.shards);
-    routed_put_gather(buf_slice(&skipped), call, &request);
+    if (!router_scripts_knows_share(client)) return false;
+
+    slot_share_put_limit(client->router->core, client->session, &limit);
+    routed_put_gather(buf_slice(&limit), call, &request);
     struct call wrapped = *call;
     wrapped.request = buf_slice(&request);
     const bool is_sent = router_queue_add(client, &wrapped, target);
     if (is_sent)
-        router_request_at(client, client->route.queue.count - 1)->lacks_share = skipped.size == 0;
-    buf_close(&skipped);
+        router_request_at(client, client->route.queue.count - 1)->lacks_share = limit.size == 0;
+    buf_close(&limit);
     buf_close(&request);
     return is_sent;
 }

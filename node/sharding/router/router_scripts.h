@@ -20,8 +20,10 @@ bool router_scripts_share(struct router *router, struct session *session, const 
 /* Returns false while shard 0 is told of the flushes that precede an FT.CREATE (node/commands/index_flushes.h). */
 bool router_scripts_gather_flushes(struct router *router, struct session *session);
 void router_scripts_forget(struct router *router);
-/* Like router_queue_add(), for a script without keys on the Cluster port while the database is split. Its commands on
- * all keys cover this node's share (node/replication/discovery/slot_share.h). */
+/* Returns false while this node cannot tell if the client's topology is current, and schedules another attempt. */
+bool router_scripts_knows_share(struct router_client *client);
+/* Like router_queue_add(), for a script or transaction without keys on the Cluster port while the database is split.
+ * Its commands on all keys cover this node's share (node/replication/discovery/slot_share.h). */
 bool router_scripts_send_keyless(struct router_client *client, const struct call *call,
                                  struct target target);
 void router_scripts_turn(struct router *router);

@@ -13,8 +13,6 @@
 #include "node/sharding/router/router_inner.h"
 #include "node/sharding/router/txn_large.h"
 
-#define ONCE_COMMAND_AT 3u
-
 /* Moves @call to the command that it wraps, of @count arguments from @at on. False if that is malformed. */
 static bool enter(struct call *call, uint32_t at, int64_t count)
 {
@@ -159,8 +157,6 @@ static NOINLINE struct target of_other(const struct router *router, const struct
     const uint8_t database = session->database;
     struct slice key;
     if ((command->flags & CMD_LOCAL) != 0) return of_local(router, session, call);
-    if (command->routing == ROUTING_GLOBAL && command->kind == COMMAND_TRANSACTION)
-        return (struct target){.kind = TARGET_NODE, .database = database};
     if (command->kind == COMMAND_TRANSACTION) return of_transaction(router, session, call);
     if (command->query == QUERY_POINT && call->count == 4 && token_is_text(call->args[3]))
         return of_key(router, TARGET_REVISION, database, call->args[1]);

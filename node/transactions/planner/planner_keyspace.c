@@ -145,7 +145,13 @@ static void lock_owners(struct planner *planner, uint32_t databases)
     const bool is_on_share = merge != MERGE_NONE && merge != MERGE_FLUSHALL;
     if (is_on_share && slots->has_no_share) task_fail(planner->job, SLOT_SHARE_STALE_TEXT);
     lock_databases(planner, databases, OPERATION_LOCK);
-    if (is_on_share) planner->shards &= ~slots->skipped_shards;
+    const uint64_t shards = planner->shards & ~(is_on_share ? slots->skipped_shards : 0);
+    /* A node that is no master answers as it does outside a script or transaction. */
+    if (shards != 0 || merge == MERGE_DBSIZE) {
+        planner->shards = shards;
+    } else if (merge != MERGE_RANDOMKEY) {
+        task_fail(planner->job, SLOT_SHARE_REPLICA_TEXT);
+    }
     planner->items.size = 0;
 }
 

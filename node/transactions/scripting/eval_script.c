@@ -124,9 +124,8 @@ static void reply_aborted(struct eval *eval, const struct eval_script_run *run, 
  * lacks the script of an EVAL only if it has flushed it, and that flush is about to reach the other shards. */
 static enum scripts_queue queue_of(const struct eval *eval, enum scripts_queue wanted)
 {
-    while (eval->whole != NULL) eval = eval->whole;
     if (eval->shard->id != 0) return SCRIPTS_SEEN;
-    return eval->command->routing == ROUTING_GLOBAL ? SCRIPTS_LOADED : wanted;
+    return eval->session->head.slots.is_global ? SCRIPTS_LOADED : wanted;
 }
 
 /* Stores the script for EVALSHA. For a read-only command, this does not count as a write. */

@@ -1,4 +1,5 @@
-/* mixed_sweep.c - a Cluster client that sends SCAN or DBSIZE to every master, while slots and leaders move.
+/* mixed_sweep.c - a Cluster client that sends SCAN or DBSIZE to every master, while slots and leaders move. In some
+ * runs, it sends them in transactions without keys.
  *
  * Like real clients, it reloads the topology only after an error. If no master reports one, the replies are combined
  * into that of a single operation, which the oracle checks like any other scan. */
@@ -18,6 +19,8 @@ struct mixed_sweep {
     uint32_t left;                               /* Those that have not finished the operation. */
     uint64_t lives[SIM_NODES_MAX];               /* When the topology was loaded. */
     bool is_undelivered; /* The node that sent the topology was cut off from a master. */
+    bool uses_multi;
+    uint32_t pending_count; /* Replies to MULTI and to the queued command. */
     struct mixed_op *op;
     struct buf keys;
     uint64_t key_count;
@@ -54,7 +57,8 @@ static void ask(struct mixed_sweep *sweep, uint32_t node, const char *line)
         return;
     }
     sim_note(session->sim, "sweep: %s to n%u%s", line, node + 1, reconnects ? ", reconnected" : "");
-    sim_session_send(session, "%s", line);
+    sweep->pending_count = sweep->uses_multi && sweep->masters != 0 ? 2 : 0;
+    sim_session_send(session, sweep->pending_count > 0 ? "MULTI\r\n%s\r\nEXEC" : "%s", line);
     sim_session_wake_in(sweep->sessions[0], MIXED_WAIT_MS);
 }
 
@@ -162,6 +166,21 @@ static void give_up(struct mixed_sweep *sweep, enum mixed_anomaly_kind kind, str
     abandon(sweep);
 }
 
+/* Returns the reply to the command, or NULL if it has not arrived. */
+static const struct resp_node *receive(struct mixed_sweep *sweep)
+{
+    struct sim_session *session = sweep->asked;
+    while (sim_session_receive(session, 0)[0] != 0) {
+        const struct resp_node *reply = session->reply.nodes;
+        if (reply->kind == RESP_ERROR && sweep->pending_count > 0) return reply;
+        if (sweep->pending_count == 0)
+            return sweep->uses_multi && sweep->masters != 0 && reply->kind == RESP_ARRAY ? reply + 1
+                                                                                         : reply;
+        sweep->pending_count--;
+    }
+    return NULL;
+}
+
 static void wake(struct sim_session *session, bool is_timer)
 {
     struct mixed_sweep *sweep = session->context;
@@ -170,14 +189,17 @@ static void wake(struct sim_session *session, bool is_timer)
     } else if (is_timer || (session == sweep->asked && session->conn == NULL)) {
         sim_session_disconnect(sweep->asked);
         give_up(sweep, is_timer ? ANOMALY_TIMEOUT : ANOMALY_DISCONNECT, slice_text("no reply"));
-    } else if (session == sweep->asked && sim_session_receive(session, 0)[0] != 0) {
-        const struct resp_node *reply = session->reply.nodes;
+    } else if (session == sweep->asked) {
+        const struct resp_node *reply = receive(sweep);
+        if (reply == NULL) return;
         if (reply->kind != RESP_ERROR) {
             (sweep->masters == 0 ? take_topology : take_keys)(sweep, reply);
             return;
         }
         sim_note(session->sim, "sweep: %s", (const char *)session->text.data);
+        const bool has_more_replies = sweep->pending_count > 0;
         give_up(sweep, ANOMALY_ERROR, reply->text);
+        if (has_more_replies) sim_session_disconnect(session);
     }
 }
 
@@ -186,6 +208,8 @@ void mixed_sweep_start(struct mixed *mixed)
     struct mixed_sweep *sweep = mixed->sweep = mem_zero(sizeof *sweep);
     sweep->client = (struct mixed_client){
         .mixed = mixed, .protocol = 2, .user = mixed_access_default(mixed)};
+    /* Until an upgrade is finalized, such a transaction covers all slots. */
+    sweep->uses_multi = mixed->sim->options.seed % 4 == 2 && !mixed->sim->is_upgraded;
     for (uint32_t i = 0; i < mixed->sim->node_count; i++) {
         sweep->sessions[i] = sim_session_create(mixed->sim);
         sweep->sessions[i]->uses_cluster_port = true;

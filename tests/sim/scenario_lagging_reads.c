@@ -1,0 +1,129 @@
+/* Reads of a follower's own replica go to the leader while that replica lags (readindex_defer_to_leader()). */
+#include "node/commands/ranges/query.h"
+#include "tests/sim/scenario_twopc.h"
+
+#define STALL_MS 600000u
+#define KEY_COUNT 3000u
+
+static uint32_t follower_of(struct sim *sim, uint32_t shard)
+{
+    return (sim_shard_leader(sim, shard)->number + 1) % sim->node_count;
+}
+
+/* The replica on @node will not apply the write to @key. */
+static void stall(struct sim *sim, uint32_t shard, uint32_t node, const char *key)
+{
+    sim_run_for(sim, 500);
+    sim_core(sim, shard, node)->disk.stalled_until = sim->now + STALL_MS * SIM_MS;
+    scenario_set(sim, node, key, 7);
+}
+
+static void end(struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->core_count; i++) {
+        if (sim->nodes[i].disk.stalled_until <= sim->now) continue;
+        sim->nodes[i].disk.stalled_until = 0;
+        sim_crash(sim, sim->nodes[i].number, true);
+        EXPECT_TRUE(sim_start(sim, sim->nodes[i].number));
+    }
+    scenario_end(sim);
+}
+
+static void expect_same(struct sim_session *lagging, struct sim_session *current, const char *line)
+{
+    const char *reply = scenario_call(current, line);
+    if (reply[0] == '-' || reply[0] == 0) fail_msg("%s: %s", line, reply);
+    EXPECT_TEXT(scenario_call(lagging, line), reply);
+}
+
+/* Enough keys for several slices. */
+static void fill(struct sim *sim)
+{
+    char line[128];
+    (void)snprintf(line, sizeof line,
+                   "EVAL \"for i = 1, %u do redis.call('set', 'f' .. i, i) end return 1\" 0",
+                   KEY_COUNT);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, line), ":1\r\n");
+}
+
+TEST(lagging_reads, each_kind_gets_the_answer_of_the_leader)
+{
+    for (uint32_t shard = 0; shard < 2; shard++) {
+        char at[64];
+        struct sim *sim = scenario_shard_begin(3, 1 + shard, 1);
+        if (shard == 1) scenario_shard_run(sim, "MOVE 0 1");
+        fill(sim);
+        const uint32_t node = follower_of(sim, shard);
+        struct sim_session *lagging = scenario_connect(sim, node);
+        struct sim_session *current = scenario_connect(sim, sim_shard_leader(sim, shard)->number);
+        stall(sim, shard, node, "k");
+        const char *revision = strchr(scenario_call(current, "KV.GET k"), ':') + 1;
+        (void)snprintf(at, sizeof at, "KV.GET k AT %llu", strtoull(revision, NULL, 10));
+
+        const char *const lines[] = {
+            "KEYS k*",  "KEYS *", "KV.RANGE a z", "KV.RANGE a z COUNT", "KV.HISTORY k",
+            "KV.GET k", at};
+        for (uint32_t i = 0; i < sizeof lines / sizeof lines[0]; i++)
+            expect_same(lagging, current, lines[i]);
+
+        sim_session_send(lagging, "SET n 1\r\nKEYS n\r\nDEL n\r\nKEYS n");
+        const char *const replies[] = {OK_REPLY, "*1\r\n" ONE(n), ":1\r\n", "*0\r\n"};
+        for (uint32_t i = 0; i < sizeof replies / sizeof replies[0]; i++)
+            EXPECT_TEXT(receive(lagging), replies[i]);
+        end(sim);
+    }
+}
+
+TEST(lagging_reads, a_split_database_combines_local_and_forwarded_parts)
+{
+    struct sim *sim = begin(2);
+    struct sim_session *lagging = scenario_connect(sim, 0);
+    struct sim_session *current = scenario_connect(sim, 1);
+    stall(sim, PARTICIPANT, 0, "p");
+    expect_same(lagging, current, "KV.RANGE a z");
+    EXPECT_TRUE(starts_with(scenario_call(lagging, "KEYS *"), "*3\r\n"));
+    end(sim);
+}
+
+TEST(lagging_reads, a_range_above_the_reply_limit_is_a_retryable_error)
+{
+    struct sim *sim = scenario_begin(3, 3, 3);
+    static char line[4200] =
+        "EVAL \"for i = 1, 300 do redis.call('set', 'f' .. i, ARGV[1]) end return 1\" 0 ";
+    scenario_noise(line + strlen(line), 4000, 1);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, line), ":1\r\n");
+    const uint32_t node = follower_of(sim, 0);
+    struct sim_session *lagging = scenario_connect(sim, node);
+    stall(sim, 0, node, "k");
+    struct config *config = leader_of(sim, 0)->core->config;
+    config->output_limit_size = config->max_value_size = 256 * KIB;
+    EXPECT_TRUE(starts_with(scenario_call(lagging, "KV.RANGE a z"), "-CLUSTERDOWN"));
+    EXPECT_TEXT(scenario_call(lagging, "KV.RANGE a z COUNT"), ":301\r\n");
+    end(sim);
+}
+
+/* The client leaves, its node crashes, or the leader does. */
+TEST(lagging_reads, a_forwarded_read_can_end_between_two_slices)
+{
+    for (uint32_t cause = 0; cause < 3; cause++) {
+        struct sim *sim = scenario_begin(3, 3, 4);
+        for (uint32_t i = 0; i < 5; i++) fill(sim);
+        const uint32_t node = follower_of(sim, 0);
+        const uint32_t leader = sim_leader(sim);
+        const struct queries *queries = leader_of(sim, 0)->core->queries;
+        struct sim_session *lagging = scenario_connect(sim, node);
+        stall(sim, 0, node, "k");
+        sim_session_send(lagging, "KV.RANGE a z");
+        RUN_UNTIL(sim, queries->count > 0)
+        sim->nodes[leader].disk.stalled_until = sim->now + 100 * SIM_MS;
+        if (cause == 0) {
+            sim_session_disconnect(lagging);
+        } else {
+            sim_crash(sim, cause == 1 ? node : leader, false);
+            EXPECT_TRUE(sim_start(sim, cause == 1 ? node : leader));
+        }
+        if (cause < 2) RUN_UNTIL(sim, queries->count == 0)
+        sim_run_for(sim, 200);
+        end(sim);
+    }
+}
