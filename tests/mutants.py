@@ -771,9 +771,9 @@ MUTANTS = [
     ),
     (
         "history: it does not wait for what was acknowledged",
-        "node/commands/ranges/query.c",
-        "    if (state == READINDEX_WAITS) return QUERY_MORE;\n",
-        "",
+        "node/commands/ranges/query_revision.c",
+        "    if (state == READINDEX_WAITS) {\n",
+        "    if (false) {\n",
         ["sim"],
     ),
     (

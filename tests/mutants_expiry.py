@@ -60,14 +60,14 @@ MUTANTS = [
     ),
     (
         "expired reads: a range ignores overdue keys",
-        "node/commands/ranges/query.c",
+        "node/commands/ranges/query_revision.c",
         "    if (awaits_expiry(query)) return query_wait_for_locks(query);\n",
         "",
         READS,
     ),
     (
         "expired reads: a local range goes by the log",
-        "node/commands/ranges/query.c",
+        "node/commands/ranges/query_revision.c",
         "is_recent ? core->shard->now.log_ms : 0;",
         "0;",
         READS,
@@ -152,13 +152,13 @@ MUTANTS = [
     (
         "expired reads: a range omits keys of its revision",
         "node/commands/ranges/query.c",
-        "!names_revision(query) && query->expired_ms",
+        "!query_names_revision(query) && query->expired_ms",
         "query->expired_ms",
         READS,
     ),
     (
         "expired reads: a local range keeps an outdated revision",
-        "node/commands/ranges/query.c",
+        "node/commands/ranges/query_revision.c",
         "has_overdue(query, eval->database, shard->now.log_ms);",
         "false;",
         READS,
@@ -242,7 +242,7 @@ MUTANTS = [
     ),
     (
         "expired reads: a local range waits for slow disks",
-        "node/commands/ranges/query.c",
+        "node/commands/ranges/query_revision.c",
         "read->ticket != 0 &&",
         "false &&",
         READS,

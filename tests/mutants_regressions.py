@@ -255,7 +255,7 @@ MUTANTS = [
     ),
     (
         "queries: a locked key causes one read index after another",
-        "node/commands/ranges/query.c",
+        "node/commands/ranges/query_revision.c",
         "head->next_wait == WAIT_ROUTING",
         "query->kind == QUERY_HISTORY",
         ["scenarios waits.query_of_a_locked_key"],
@@ -329,5 +329,33 @@ MUTANTS = [
         "shard->roll_forward.reply_round = wait->read;",
         "CHECK(wait->read == 0);",
         ["test_script_order a_large_transaction"],
+    ),
+    (
+        "queries: a follower that lags fails them",
+        "node/replication/readindex.c",
+        "if (head->read.index == 0 || !readindex_has_serving_leader(core)) return false;",
+        "if (head->read.index == 0 || readindex_has_serving_leader(core)) return false;",
+        ["scenarios lagging_reads.each_kind"],
+    ),
+    (
+        "share: a script without keys ignores a merge",
+        "node/engine/slots/ownership_guard.c",
+        "if (eval->session->head.slots.is_limited) return refuse_partial(eval, state->database);",
+        "",
+        ["scenarios slot_share.scripts_without_keys_notice"],
+    ),
+    (
+        "share: a script without keys ignores a migration on its way",
+        "node/transactions/planner/planner_keyspace.c",
+        "slots->share_size != UINT16_MAX && ",
+        "slots->share_size == UINT16_MAX && ",
+        ["scenarios slot_share.a_script_without_keys_notices"],
+    ),
+    (
+        "share: an isolated node sends a script to all slots",
+        "node/replication/discovery/slot_share.c",
+        "__builtin_ctzll(left)) == 0) return;",
+        "__builtin_ctzll(left)) == UINT64_MAX) return;",
+        ["scenarios slot_share.a_read_that_began_in_isolation"],
     ),
 ]

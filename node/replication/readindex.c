@@ -101,6 +101,7 @@ bool readindex_defer_to_leader(struct core *core, struct session *session)
     head->read = (struct head_read){0};
     session->indexed_size = 0;
     head->is_lagging = core->more = true;
+    core->readindex->deferred_count++;
     return true;
 }
 

@@ -71,6 +71,7 @@ struct readindex {
     struct readindex_ask asks[PEERS_MAX]; /* Of each peer, in the order of struct peers. */
     bool has_asks;                        /* False: none of them is open. */
     uint64_t asks_term;                   /* In which they were taken. */
+    uint64_t deferred_count;              /* Reads that were left to the leader. */
     uint64_t round_count;                 /* Rounds asked for, repetitions included. */
 };
 

@@ -81,8 +81,10 @@ struct head_slots {
     bool is_global; /* A transaction that shard 0 executes wherever its keys are. */
     /* For a script or transaction without keys on the Cluster port (node/replication/discovery/slot_share.h). */
     bool covers_share;       /* On the client's node: a global change is one of them. */
-    bool has_no_share;       /* In the shard: it fails if it uses a command on all keys. */
-    uint64_t skipped_shards; /* Such commands skip these. */
+    bool is_limited;         /* In the shard: the next three apply to its commands on all keys. */
+    bool has_no_share;       /* They fail. */
+    uint16_t share_size;     /* Likewise unless they cover this many slots; UINT16_MAX: any. */
+    uint64_t skipped_shards; /* They skip these. */
     uint64_t until_ms;       /* End of the wait for a slot that is about to arrive. */
     /* Progress of a scan for the owned keys, and the ownership version at which it began. */
     uint64_t cursor, count, version;

@@ -6,7 +6,9 @@
 #include <string.h>
 
 #include "node/engine/slots/migration_record.h"
+#include "node/replication/readindex.h"
 #include "node/resp/resp.h"
+#include "node/runtime/context.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/format/metadata.h"
@@ -258,6 +260,8 @@ void check_past_ask(struct sim *sim, uint32_t node, const char *key,
                                                                           : 0,
                                              .node = node,
                                              .life = sim->nodes[node].life};
+    if (sim->nodes[node].core != NULL)
+        question->deferred_count = sim->nodes[node].core->readindex->deferred_count;
     (void)snprintf(question->key, sizeof question->key, "%s", key);
     if (sim_chance(sim, 400)) {
         question->revision = sim_chance(sim, 500) ? revision : 0;
@@ -502,13 +506,28 @@ static bool take_key(struct sim *sim, const struct check_past_question *question
     return true;
 }
 
-/* The index below which the asked node keeps nothing; 0: it is not the one that was asked any more. */
+static uint64_t first_index_of(const struct sim_node *node)
+{
+    const struct store *store = node->core != NULL ? core_store(node->core) : NULL;
+    return store != NULL ? store_first_index(store) : 0;
+}
+
+/* The index from which the node that has answered keeps all entries; 0: unknown. */
 static uint64_t first_kept(const struct sim *sim, const struct check_past_question *question)
 {
     const struct sim_node *node = &sim->nodes[question->node];
+    uint64_t first = first_index_of(node);
     if (question->version > 0) return 0; /* The router may have used any replica. */
-    if (node->core == NULL || core_store(node->core) == NULL) return 0;
-    return node->life == question->life ? store_first_index(core_store(node->core)) : 0;
+    if (first == 0 || node->life != question->life) return 0;
+    if (node->core->readindex->deferred_count == question->deferred_count) return first;
+
+    /* It has lagged, so a leader may have answered. */
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        const uint64_t other = first_index_of(&sim->nodes[i]);
+        if (other == 0) return 0;
+        if (other > first) first = other;
+    }
+    return first;
 }
 
 bool check_past_has_value(const struct check_past *past, const struct resp_node *row,

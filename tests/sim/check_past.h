@@ -66,7 +66,8 @@ struct check_past_question {
     uint64_t version;         /* of check_owners: after a change, the reply is not checked */
     uint64_t floor;           /* index: this much was committed */
     uint32_t node;
-    uint64_t life; /* of the node */
+    uint64_t life;           /* of the node */
+    uint64_t deferred_count; /* Its reads that the leader had served until then. */
 };
 
 void check_past_close(struct check_past *past);

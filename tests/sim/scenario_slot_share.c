@@ -125,6 +125,42 @@ TEST(slot_share, scripts_without_keys_cover_the_share)
     scenario_end(sim);
 }
 
+/* Each former master would now answer for all keys. */
+TEST(slot_share, scripts_without_keys_notice_a_merge)
+{
+    for (uint32_t shard = 0; shard < 2; shard++) {
+        struct sim *sim = begin(12);
+        struct sim_session *nodes[2] = {connect_cluster(sim, 0), connect_cluster(sim, 1)};
+        fill(sim);
+        EXPECT_TRUE(begins(scenario_call(nodes[1], "CLUSTER NODES"), "$"));
+        scenario_shard_run(sim, shard == 0 ? "MERGE 0 0" : "MERGE 0 1");
+        sim_run_for(sim, 500);
+        for (uint32_t node = 0; node < 2; node++) {
+            EXPECT_TEXT(scenario_call(nodes[node], "EVAL \"return 1\" 0"), ":1\r\n");
+            EXPECT_TRUE(begins(scenario_call(nodes[node], COUNT_SCRIPT), STALE));
+        }
+        EXPECT_TRUE(begins(scenario_call(nodes[0], "CLUSTER NODES"), "$"));
+        EXPECT_TEXT(scenario_call(nodes[0], COUNT_SCRIPT), ":60\r\n");
+        scenario_end(sim);
+    }
+}
+
+/* The client's node has not yet applied the map in which its shard has all slots. */
+TEST(slot_share, a_script_without_keys_notices_a_migration_on_its_way)
+{
+    struct sim *sim = begin(13);
+    struct sim_session *client = connect_cluster(sim, 1);
+    struct sim_session *admin = scenario_connect(sim, 0);
+    fill(sim);
+    EXPECT_TRUE(begins(scenario_call(client, "CLUSTER NODES"), "$"));
+    EXPECT_TRUE(begins(scenario_call(client, COUNT_SCRIPT), ":"));
+    sim->nodes[1].disk.stalled_until = sim->now + 5000 * SIM_MS;
+    EXPECT_TRUE(begins(scenario_call(admin, "KV.SHARD MERGE 0 2"), "$"));
+    sim_run_for(sim, 2000);
+    EXPECT_TRUE(begins(scenario_call(client, COUNT_SCRIPT), STALE));
+    scenario_end(sim);
+}
+
 /* Uses a new connection, for which only the host's topology counts. */
 static bool replies(struct sim *sim, uint32_t node, const char *line, const char *prefix)
 {
@@ -161,16 +197,19 @@ TEST(slot_share, a_restarted_node_gets_the_topology_of_the_host_from_its_peers)
 
 TEST(slot_share, a_read_that_began_in_isolation_is_checked_again)
 {
-    struct sim *sim = begin_with_crashed_master(6);
-    scenario_isolate(sim, 1, true, true);
-    EXPECT_TRUE(sim_start(sim, 1));
-    sim_run_for(sim, 10000); /* The node now stands in for all leaders. */
-    struct sim_session *session = connect_cluster(sim, 1);
-    sim_session_send(session, "DBSIZE");
-    EXPECT_TEXT(sim_session_receive(session, 50), "");
-    sim_net_heal(sim);
-    EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), "-CLUSTERDOWN"));
-    scenario_end(sim);
+    const char *const lines[] = {"DBSIZE", "EVAL_RO \"return redis.call('DBSIZE')\" 0"};
+    for (uint32_t i = 0; i < 2; i++) {
+        struct sim *sim = begin_with_crashed_master(6);
+        scenario_isolate(sim, 1, true, true);
+        EXPECT_TRUE(sim_start(sim, 1));
+        sim_run_for(sim, 10000); /* The node now stands in for all leaders. */
+        struct sim_session *session = connect_cluster(sim, 1);
+        sim_session_send(session, "%s", lines[i]);
+        EXPECT_TEXT(sim_session_receive(session, 50), "");
+        sim_net_heal(sim);
+        EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), "-CLUSTERDOWN"));
+        scenario_end(sim);
+    }
 }
 
 /* The node ends up with the same slots. They have other keys, which no master would report to this client. */

@@ -155,4 +155,10 @@ enum err query_subkeys_put(struct query *query, struct eval *eval, const struct 
                            int64_t *budget);
 void query_subkeys_close(struct query_subkeys *subkeys);
 
+/* The stages QUERY_WAIT and QUERY_LOCKED. */
+enum query_result query_wait_for_state(struct query *query, struct eval *eval);
+enum query_result query_wait_for_unlock(struct query *query, struct eval *eval);
+/* Such a query is followed by pages or a feed, so it must return exactly the keys of its revision. */
+bool query_names_revision(const struct query *query);
+
 #endif

@@ -244,6 +244,8 @@ static bool access_keyspace(const struct eval *eval)
     if (!is_scan && command->plan != PLAN_FLUSH) return true;
     if (eval->session->head.slots.is_partial)
         return access_all_unlocked(eval, is_all ? UINT32_MAX : 1u << eval->database);
+    /* Only the planner checks a Cluster client's share. */
+    if (eval->session->head.slots.is_limited) return refuse_partial(eval, state->database);
     return is_all ? access_all_databases(eval) : access_database(eval, state);
 }
 

@@ -41,9 +41,11 @@ struct slot_shares {
     struct slot_share own;
     uint64_t topology_hash; /* Of the master of each slot. */
     uint64_t changed_ms;    /* When that last changed; 0: never. */
+    uint64_t merged_ms;     /* When database 0 last ceased to be split; 0: never. */
     uint64_t map_version;
     uint64_t shards;                  /* Those with slots of database 0. */
     uint64_t slot_hashes[SHARDS_MAX]; /* The sum over the shard's slots. */
+    uint16_t slot_counts[SHARDS_MAX];
     uint64_t masters[SHARDS_MAX];
     uint64_t leaders[SHARDS_MAX]; /* The last known ones, which a stand-in does not replace. */
     uint64_t informed
@@ -53,15 +55,18 @@ struct slot_shares {
     struct peer_sync syncs[PEERS_MAX];
 };
 
-static void load_map(struct slot_shares *state, const struct shard_map *map)
+static void load_map(struct slot_shares *state, const struct shard_map *map, uint64_t now_ms)
 {
+    if (state->own.is_partial && !map->is_split[0]) state->merged_ms = now_ms;
     state->map_version = map->version;
     state->own.is_partial = map->is_split[0];
     state->shards = 0;
     memset(state->slot_hashes, 0, sizeof state->slot_hashes);
+    memset(state->slot_counts, 0, sizeof state->slot_counts);
     for (uint32_t slot = 0; slot < SLOT_COUNT && map->is_split[0]; slot++) {
         state->shards |= UINT64_C(1) << map->owners[0][slot];
         state->slot_hashes[map->owners[0][slot]] += hash64(&slot, sizeof slot);
+        state->slot_counts[map->owners[0][slot]]++;
     }
 }
 
@@ -145,7 +150,7 @@ static struct slot_shares *state_of(struct core *core)
     }
     struct slot_shares *state = sharding->shares;
     const uint64_t hash = state->topology_hash;
-    if (state->map_version != map->version) load_map(state, map);
+    if (state->map_version != map->version) load_map(state, map, core->now_ms);
     load_masters(core, state);
     state->own = share_of(state, state->masters, bus_self(core).node);
     state->topology_hash = 0;
@@ -294,14 +299,33 @@ void slot_share_note_error(struct core *core, const struct session *session)
     if (state != NULL) state->informed[session->id % SESSION_COUNT] = session->id;
 }
 
+/* Without a split, a change of the master changes no share. */
+bool slot_share_needs_limit(struct core *core, const struct session *session)
+{
+    const struct slot_shares *state = state_of(core);
+    if (state == NULL) return false;
+    if (state->own.is_partial || slot_share_must_wait(core)) return true;
+    return slot_share_host_differs(core, session, 0) ||
+           (session->opened_ms < state->merged_ms && slot_share_is_stale(core, session));
+}
+
 void slot_share_put_limit(struct core *core, const struct session *session, struct buf *out)
 {
     const struct slot_shares *state = state_of(core);
     CHECK(state != NULL);
+    const uint64_t skipped = state->shards & ~state->own.shards;
+    uint32_t size = SLOT_COUNT;
+    for (uint64_t left = skipped; left != 0; left &= left - 1)
+        size -= state->slot_counts[__builtin_ctzll(left)];
 
+    /* An isolated node stands in for all leaders, and may lack the record of the client's host. */
+    for (uint64_t left = state->shards; left != 0; left &= left - 1)
+        if (shard_status_leader(core, (uint32_t)__builtin_ctzll(left)) == 0) return;
     /* A shard of release 0.5 would answer KEYS for an empty share. */
-    if (state->own.shards == 0 && !cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE)) return;
-    if (!slot_share_is_stale(core, session)) buf_u64(out, state->shards & ~state->own.shards);
+    if (size == 0 && !cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE)) return;
+    if (slot_share_is_stale(core, session)) return;
+    buf_u64(out, skipped);
+    buf_u16(out, (uint16_t)size);
 }
 
 void slot_share_note_reply(struct core *core, const struct session *session, struct slice reply)

@@ -59,7 +59,10 @@ bool slot_share_is_stale(struct core *core, const struct session *session);
 void slot_share_note_error(struct core *core, const struct session *session);
 
 /* For a script or transaction without keys. Most use no command on all keys, so only their shard can reject them.
- * Appends the argument of SLOT_SHARE_WRAPPER: the u64 shards to skip, or nothing if such commands must fail. */
+ * The first is false if it may simply see all slots. The second appends the argument of SLOT_SHARE_WRAPPER: the u64
+ * shards to skip and the u16 number of the remaining slots, or nothing if such commands must fail. Release 0.5 neither
+ * sends nor checks that number, which reveals a migration on the way. */
+bool slot_share_needs_limit(struct core *core, const struct session *session);
 void slot_share_put_limit(struct core *core, const struct session *session, struct buf *out);
 /* Call with the reply to a request for which that appended nothing. */
 void slot_share_note_reply(struct core *core, const struct session *session, struct slice reply);

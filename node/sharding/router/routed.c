@@ -222,9 +222,12 @@ bool routed_is_gather(const struct session *session)
 void routed_limit_script(struct session *session)
 {
     if (!routed_is_gather(session)) return;
-    struct reader shards = reader_of(session->parser.args[1]);
-    session->head.slots.skipped_shards = reader_u64(&shards);
-    session->head.slots.has_no_share = shards.bad;
+    struct head_slots *slots = &session->head.slots;
+    struct reader limit = reader_of(session->parser.args[1]);
+    slots->is_limited = true;
+    slots->skipped_shards = reader_u64(&limit);
+    slots->share_size = limit.at != limit.end ? reader_u16(&limit) : UINT16_MAX;
+    slots->has_no_share = limit.bad;
 }
 
 bool routed_is_pipe(const struct session *session)

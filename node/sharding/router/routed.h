@@ -8,9 +8,9 @@
  *                                    an empty array if the shard owns none of `slots` (coverage.h). With empty
  *                                    `slots`, the reply is plain. SCRIPT KILL has this form, so that only the router
  *                                    counts it.
- *   "\r\nGATHER" shards script...    a script without keys, whose commands on all keys skip the u64 `shards`, or
- *                                    fail if that argument is empty. The reply is plain. From WIRE_LEVEL_FINALIZE
- *                                    on, a transaction without keys has this form too.
+ *   "\r\nGATHER" limit script...     a script without keys, whose commands on all keys cover only a node's share
+ *                                    (slot_share_put_limit()). The reply is plain. From WIRE_LEVEL_FINALIZE on, a
+ *                                    transaction without keys has this form too.
  *
  * The session replies to WATCH, and returns the marks of XREAD, as a proxy does. Invalidations are RESP3 pushes in both
  * protocols. A session that cannot execute a command returns it, along with all later ones, and closes. It does so

@@ -11,6 +11,7 @@
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/bus/shard_status.h"
 #include "node/replication/discovery/advertise.h"
+#include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
 #include "node/sharding/global/global.h"
@@ -169,15 +170,14 @@ static enum router_result to_owner(struct router *router, struct session *sessio
 }
 
 /* True for a script or transaction without keys on the Cluster port. Release 0.5 limits only scripts. */
-static bool covers_share(const struct core *core, const struct session *session,
+static bool covers_share(struct core *core, const struct session *session,
                          const struct command *command, struct target target)
 {
-    if (target.kind != TARGET_DATABASE || session->mode != CLIENT_MODE_CLUSTER ||
-        !core->sharding->map->is_split[0])
-        return false;
-    return command->kind == COMMAND_SCRIPT ||
-           (command->kind == COMMAND_TRANSACTION &&
-            cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE));
+    if (target.kind != TARGET_DATABASE || session->mode != CLIENT_MODE_CLUSTER) return false;
+    return (command->kind == COMMAND_SCRIPT ||
+            (command->kind == COMMAND_TRANSACTION &&
+             cluster_version_has(core->shard, WIRE_LEVEL_FINALIZE))) &&
+           slot_share_needs_limit(core, session);
 }
 
 /* Core 0 sends the transaction to shard 0, wherever its keys are (node/sharding/global/global.h). */

@@ -22,7 +22,7 @@ bool router_scripts_gather_flushes(struct router *router, struct session *sessio
 void router_scripts_forget(struct router *router);
 /* Returns false while this node cannot tell if the client's topology is current, and schedules another attempt. */
 bool router_scripts_knows_share(struct router_client *client);
-/* Like router_queue_add(), for a script or transaction without keys on the Cluster port while the database is split.
+/* Like router_queue_add(), for a script or transaction without keys for which slot_share_needs_limit() holds.
  * Its commands on all keys cover this node's share (node/replication/discovery/slot_share.h). */
 bool router_scripts_send_keyless(struct router_client *client, const struct call *call,
                                  struct target target);

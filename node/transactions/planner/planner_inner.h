@@ -39,7 +39,8 @@ struct planner {
     uint64_t begin; /* Of its reply. */
     struct planner_key *keys;
     uint32_t key_count;
-    uint64_t shards;              /* The owners of its keys. */
+    uint64_t shards;     /* The owners of its keys. */
+    uint64_t share_size; /* Their slots of a locked database, without head.slots.skipped_shards. */
     uint32_t pending[SHARDS_MAX]; /* Results that it has not taken. */
     uint64_t kept_size; /* Of those that it has taken for its reply, if it sends more calls. */
     struct buf key_list, args, data, items;

@@ -52,6 +52,8 @@ static uint64_t lock_shards(struct planner *planner, uint64_t shards, struct ope
                                    : 0;
         if (count == 0) continue;
         slot_count += count;
+        if ((planner->job->session->head.slots.skipped_shards & TWOPC_BIT(shard)) == 0)
+            planner->share_size += count;
         planner->shards |= TWOPC_BIT(shard);
         resp_put_int(&planner->items, (int64_t)shard);
         buf_append(&planner->items, reply.at, (uint64_t)(reply.end - reply.at));
@@ -88,7 +90,7 @@ static void lock_all(struct planner *planner, struct operation operation, uint64
     const uint64_t shards = coordinator_owners(&planner->coordinator, databases);
     const uint64_t slow = shards & planner->job->session->head.task.restart->slow_shard;
     confirm_quorums(planner, shards);
-    planner->shards = planner->items.size = 0;
+    planner->shards = planner->share_size = planner->items.size = 0;
     /* A long script gets as long as it has run. */
     if (planner->cuts == NULL && !planner->locks_for_read)
         timeout_ms += job_age_ms(planner->job->job);
@@ -142,9 +144,11 @@ static void lock_owners(struct planner *planner, uint32_t databases)
     const struct eval *part = planner->part;
     const struct head_slots *slots = &planner->job->session->head.slots;
     const enum merge_kind merge = part->command->merge;
-    const bool is_on_share = merge != MERGE_NONE && merge != MERGE_FLUSHALL;
+    const bool is_on_share = slots->is_limited && merge != MERGE_NONE && merge != MERGE_FLUSHALL;
     if (is_on_share && slots->has_no_share) task_fail(planner->job, SLOT_SHARE_STALE_TEXT);
     lock_databases(planner, databases, OPERATION_LOCK);
+    if (is_on_share && slots->share_size != UINT16_MAX && slots->share_size != planner->share_size)
+        task_fail(planner->job, SLOT_SHARE_STALE_TEXT);
     const uint64_t shards = planner->shards & ~(is_on_share ? slots->skipped_shards : 0);
     /* A node that is no master answers as it does outside a script or transaction. */
     if (shards != 0 || merge == MERGE_DBSIZE) {
