@@ -27,6 +27,13 @@
 
 struct store;
 
+/* Makes an offline reader index only some keys and subkeys. Such a store cannot verify state hashes, and never compacts
+ * its files. The answers may change only while it is closed. */
+struct store_subset {
+    bool (*includes)(const void *context, uint16_t space, struct slice key); /* On any thread. */
+    const void *context;
+};
+
 struct store_config {
     struct disk *disk;  /* keeps, until store_close */
     const char *folder; /* "shard-0000"; keeps */
@@ -39,11 +46,12 @@ struct store_config {
     uint64_t retention_size;  /* bytes of sealed records kept readable: store_seal_window() */
     uint64_t padded_size;     /* up to which a file counts there with its padding; 0: 4 MiB */
     uint64_t compaction_rate; /* least bytes a second that compaction reads and writes; 0: off */
-    struct store_startup *startup; /* store_memory.h; NULL: no memory limit */
-    uint64_t tail_size;            /* bytes of newest groups kept in memory */
-    uint64_t scrub_rate;           /* bytes of sealed files verified each second; 0: none */
-    struct damage_fault *fault;    /* what a refusal because of damage is about; may be NULL */
-    uint64_t reserve_size;         /* bytes kept for a full disk (reserve.h); 0: none */
+    struct store_startup *startup;     /* store_memory.h; NULL: no memory limit */
+    uint64_t tail_size;                /* bytes of newest groups kept in memory */
+    uint64_t scrub_rate;               /* bytes of sealed files verified each second; 0: none */
+    struct damage_fault *fault;        /* what a refusal because of damage is about; may be NULL */
+    uint64_t reserve_size;             /* bytes kept for a full disk (reserve.h); 0: none */
+    const struct store_subset *subset; /* keeps; NULL: all keys */
 };
 
 /* ---- life ---------------------------------------------------------------------------------------- */

@@ -247,6 +247,14 @@ static FLATTEN NOINLINE void apply_through_cache(struct store *store, struct fil
     store_cache_follow(store, file->file.number, entries, dead, count);
 }
 
+static COLD void apply_subset(struct store *store, struct file_info *file,
+                              const struct hint_entry *entries, uint32_t count)
+{
+    for (const struct hint_entry *entry = entries; entry < entries + count; entry++) {
+        if (store_indexes(store, entry)) (void)store_apply_entry(store, file, entry);
+    }
+}
+
 static enum err apply_command(struct store *store, struct file_info *file,
                               const struct record *record, struct place place)
 {
@@ -266,6 +274,8 @@ static enum err apply_command(struct store *store, struct file_info *file,
         if (changes.count > 1) spaces_warm(&store->spaces, changes.entries, changes.count, true);
         if (store->cache.is_used) {
             apply_through_cache(store, file, changes.entries, changes.count);
+        } else if (store->config.subset != NULL) {
+            apply_subset(store, file, changes.entries, changes.count);
         } else {
             apply_changes(store, file, changes.entries, changes.count);
         }

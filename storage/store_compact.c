@@ -238,6 +238,7 @@ uint64_t store_compact_garbage(struct store *store)
 static uint64_t look_due(const struct store *store)
 {
     const struct store_compact *job = &store->compact;
+    if (store->config.subset != NULL) return UINT64_MAX; /* It would drop the other keys. */
     if (store->manifest.file_count < 2 && !job->is_forced) return UINT64_MAX;
     const bool is_off = store->config.compaction_rate == 0 && !job->is_forced;
     if (is_off && store->damage.count == 0) return UINT64_MAX;

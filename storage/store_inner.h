@@ -246,4 +246,12 @@ uint64_t store_seal_records_size(struct store *store, const struct log_file *fil
 /* Queries the free disk space that is available for padding. */
 void store_seal_measure(struct store *store);
 
+/* False if store_config.subset leaves out the key of @entry. */
+static inline bool store_indexes(const struct store *store, const struct hint_entry *entry)
+{
+    const struct store_subset *subset = store->config.subset;
+    return subset == NULL || entry->kind == EFFECT_FLUSH ||
+           subset->includes(subset->context, entry->space, entry->key);
+}
+
 #endif

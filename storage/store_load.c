@@ -193,7 +193,9 @@ static COLD void plan_again(struct load *load, uint32_t done_count, uint64_t siz
     /* A small share overstates the index: its hash table has grown for the deleted keys as well. */
     const bool is_too_big = startup->index_size > startup->size_max &&
                             size >= startup->size_max / 2;
-    if (!is_too_big && plan->pass_count < PASSES_MAX) {
+    if (load->store->config.subset != NULL && !plan->is_unlimited) {
+        plan->pass_count = 0; /* The reader chooses a smaller subset instead. */
+    } else if (!is_too_big && plan->pass_count < PASSES_MAX) {
         plan->pass_count *= PASSES_FACTOR;
     } else if (plan->is_unlimited) {
         startup->size_max *= 2;
@@ -264,7 +266,7 @@ static enum err check_hash(struct load *load)
 {
     struct store *store = load->store;
     const uint64_t hash = spaces_hash(&store->spaces);
-    if (store->manifest.base_index == 0) return OK;
+    if (store->manifest.base_index == 0 || store->config.subset != NULL) return OK;
     if (store->manifest.has_state_hash && store->manifest.state_hash != hash) {
         char name[STORE_NAME_SIZE];
         (void)snprintf(name, sizeof name, "%s/" MANIFEST_NAME, store->config.folder);

@@ -82,7 +82,9 @@ static bool is_too_big(const struct store_partition *partition)
     /* The limit allows for hints of the usual size. */
     const uint64_t usual_size = startup->size_max / 8;
     const uint64_t hint_size = partition->reader.file_size;
-    const uint64_t extra = hint_size > usual_size ? hint_size - usual_size : 0;
+    const bool is_whole = partition->store->config.subset ==
+                          NULL; /* A subset only counts its keys. */
+    const uint64_t extra = is_whole && hint_size > usual_size ? hint_size - usual_size : 0;
     return spaces_sum(partition->spaces, keydir_used) * partition->count + extra >
            startup->size_max;
 }
@@ -110,7 +112,8 @@ static void apply_partition(void *context)
                                               KEYDIR_WARM_MAX * partition->count, &count)) == OK) {
         uint32_t own = 0;
         for (uint32_t i = 0; i < count; i++) {
-            if (is_own(partition, &entries[i])) entries[own++] = entries[i];
+            if (is_own(partition, &entries[i]) && store_indexes(partition->store, &entries[i]))
+                entries[own++] = entries[i];
         }
         for (uint32_t i = 0; i < own; i++) {
             const uint32_t left = own - i;

@@ -73,8 +73,9 @@ static enum ctl_exit check_resources(struct ctl *ctl, bool writes_file)
     if (err != KV_OK) return ctl_failed(ctl, err);
     const uint64_t index_size = info_number(reply, "\nused_memory_index:");
     const uint64_t search_size = info_number(reply, "\nused_memory_search:");
-    memory_guard_start(index_size > search_size ? index_size - search_size : 0,
-                       info_number(reply, "\nvalue_cache_bytes:"));
+    ctl->index_size = index_size > search_size ? index_size - search_size : 0;
+    ctl->pass_size = memory_guard_start(ctl->index_size,
+                                        info_number(reply, "\nvalue_cache_bytes:"));
     if (statvfs(temporary_root(), &disk) != 0) return CTL_DONE;
 
     const uint64_t size = info_number(reply, "\naof_current_size:");

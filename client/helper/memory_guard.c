@@ -12,7 +12,9 @@
 #include "storage/base/mem.h"
 
 #define STEP_SIZE (2u * MIB)
-#define MARGIN_SIZE (16u * MIB) /* For the kernel, and for what the node allocates meanwhile. */
+#define MARGIN_SIZE (16u * MIB)  /* For the kernel, and for what the node allocates meanwhile. */
+#define BUFFERS_SIZE (24u * MIB) /* Of the download, the hints and the encoder. */
+#define PASS_SIZE_MIN (4u * MIB)
 #define WAIT_US 10000u
 #define WAITS_MAX 300u /* The node's value cache gives way within an event loop iteration. */
 
@@ -24,8 +26,8 @@ static _Noreturn void give_up(uint64_t needed_size)
 {
     char text[CTL_SIZE_TEXT];
     (void)dprintf(STDERR_FILENO,
-                  "the export needs at least %s of free memory for a second key index: add "
-                  "memory, or run kvctl export on another machine\n",
+                  "the export needs at least %s of free memory: add memory, or run kvctl export "
+                  "on another machine\n",
                   ctl_size_text(needed_size, text));
     temporary_store_abandon_all();
     _exit(CTL_REFUSED);
@@ -48,10 +50,15 @@ static void on_growth(void)
     checked_size = used;
 }
 
-void memory_guard_start(uint64_t expected_size, uint64_t cache_size)
+uint64_t memory_guard_start(uint64_t index_size, uint64_t cache_size)
 {
-    if (expected_size > cache_size && !fits(expected_size - cache_size))
-        give_up(expected_size + MARGIN_SIZE);
+    const uint64_t available = host_process_memory_available("") + cache_size;
+    const uint64_t reserved = MARGIN_SIZE + BUFFERS_SIZE;
     checked_size = mem_used();
     mem_set_growth_hook(on_growth);
+
+    /* The other half is for sorting, and for the node. */
+    const uint64_t size = available > reserved ? (available - reserved) / 2 : 0;
+    if (index_size <= size) return 0;
+    return size > PASS_SIZE_MIN ? size : PASS_SIZE_MIN;
 }

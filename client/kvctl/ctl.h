@@ -32,6 +32,8 @@ struct ctl {
     bool
         is_helper; /* It runs as the helper process of a node (client/helper/), which logs its errors. */
     bool writes_size; /* An export to standard output begins with "$SIZE\r\n", as SYNC replies. */
+    /* If pass_size is not 0, an export to a file loads that much of an index of index_size bytes at a time. */
+    uint64_t pass_size, index_size;
     void (*on_key)(uint64_t count); /* Runs after each key of an RDB file. May be NULL. */
     struct kv *kv;                  /* NULL: not connected yet */
     int kv_database;

@@ -70,3 +70,47 @@ TEST(store_passes, deleted_keys_need_no_memory_at_startup)
     EXPECT_EQ(model_try_open(&model), ERR_TOO_BIG);
     model_close(&model);
 }
+
+static bool is_in_even_entry(const void *context, uint16_t space, struct slice key)
+{
+    (void)context;
+    (void)space;
+    return get_u64(key.data + 8) % 2 == 0;
+}
+
+static bool is_in_odd_entry(const void *context, uint16_t space, struct slice key)
+{
+    return !is_in_even_entry(context, space, key);
+}
+
+TEST(store_passes, a_subset_indexes_only_its_keys_and_loses_no_others)
+{
+    model_init(&model, 2);
+    model.config.compaction_rate = 0;
+    model_bootstrap(&model);
+    apply(EFFECT_PUT, 0, 20);
+    EXPECT_TRUE(store_seal_early(model.store));
+    run(300);
+    store_close(model.store);
+
+    model.config.subset = &(const struct store_subset){.includes = is_in_even_entry};
+    model.config.compaction_rate = 1000 * MIB;
+    model.config.retention_size = 0;
+    model_open(&model);
+    EXPECT_EQ(keydir_count(store_keys(model.store)), 10 * ENTRY_KEYS);
+    apply(EFFECT_PUT, 20, 24);
+    apply(EFFECT_DELETE, 0, 2);
+    EXPECT_EQ(keydir_count(store_keys(model.store)), 11 * ENTRY_KEYS);
+    store_compact(model.store);
+    run(1000);
+    store_close(model.store);
+
+    model.config.subset = &(const struct store_subset){.includes = is_in_odd_entry};
+    model.config.startup = &(struct store_startup){.size_max = 100 * KIB};
+    EXPECT_EQ(model_try_open(&model), ERR_TOO_BIG);
+    model.config.startup = NULL;
+    model_open(&model);
+    EXPECT_EQ(store_apply(model.store, model.last_index), OK);
+    EXPECT_EQ(keydir_count(store_keys(model.store)), 11 * ENTRY_KEYS);
+    model_close(&model);
+}

@@ -106,6 +106,12 @@ void dataset_init(struct dataset *dataset, struct store *store, uint64_t now_ms)
     dataset_set_intents(dataset, &(struct dataset_intents){0});
 }
 
+void dataset_replace_store(struct dataset *dataset, struct store *store)
+{
+    dataset->store = store;
+    dataset->block_entry = NULL;
+}
+
 void dataset_close(struct dataset *dataset)
 {
     drop_overlay(dataset);

@@ -93,6 +93,8 @@ struct dataset_elements {
 
 /* Keeps @store, which may change afterwards only if it has no commit record now. */
 void dataset_init(struct dataset *dataset, struct store *store, uint64_t now_ms);
+/* Continues with a @store that has the same state, but indexes another subset of it. */
+void dataset_replace_store(struct dataset *dataset, struct store *store);
 void dataset_close(struct dataset *dataset);
 /* Adds the ids of the transactions that @store's shard has committed to @decisions. */
 void dataset_list_decisions(struct store *store, struct keydir *decisions);

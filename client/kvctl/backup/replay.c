@@ -14,11 +14,13 @@
 #include "node/metadata/bootstrap/restore.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
+#include "storage/store_memory.h"
 #include "storage/store_space.h"
 
 #define GROUP_SIZE (4u * MIB) /* Bytes of records per write. */
 #define GROUP_MS 100u         /* How far the store's clock advances with each group. */
 #define COMPACTION_RATE (UINT64_C(1) << 40) /* Unthrottled. */
+#define SUBSET_SEGMENT_SIZE (8u * MIB)      /* The hint of a segment is built in memory. */
 #define SEAL_ATTEMPTS 100u
 #define RETRY_MS 50
 #define STALL_MS 30000 /* How long a source may fail to return an entry that it has. */
@@ -27,6 +29,7 @@ struct replay {
     const struct ctl *ctl;
     struct replay *older; /* In the list of open replays. */
     struct source *source;
+    const struct store_subset *subset; /* NULL: all keys. */
     struct temporary_store temporary;
     struct ctl_files temporary_files;
     struct ctl_files *files;
@@ -124,7 +127,8 @@ static enum err append_next(struct replay *replay, char *message)
     replay->position += replay->next.size;
     replay->pending_size += replay->next.size;
     replay->next = (struct slice){0};
-    if (replay->position == replay->records.size && replay->source->state_hash != 0) {
+    if (replay->position == replay->records.size && replay->source->state_hash != 0 &&
+        replay->subset == NULL) {
         replay->expected_index = store_last_index(replay->restore.store);
         replay->expected_hash = replay->source->state_hash;
     }
@@ -320,7 +324,11 @@ static enum err rebuild(struct replay *replay, const struct ctl *ctl, const stru
         return err_say(ERR_IO, message, "no random number: %s", strerror(errno));
     enum err err = restore_begin(&replay->restore, &replay->files->disk, &source->manifest,
                                  source->cluster_id, config, random, message);
+    replay->restore.store_config.subset = replay->subset;
     if (err == OK) err = install_snapshot(replay, ctl, message);
+    /* Without a snapshot, the store has not been opened again. */
+    if (err == OK && replay->subset != NULL && replay->restore.file_size == 0)
+        err = restore_reopen(&replay->restore, message);
     if (err != OK) return err;
     struct store *store = replay->restore.store;
     if (is_snapshot_after(store, point))
@@ -354,16 +362,39 @@ static enum err open_temporary(struct replay *replay, struct config *config, cha
 enum err replay_open(struct ctl *ctl, struct source *source, struct source_point point,
                      struct replay **replay, char *message)
 {
+    return replay_open_subset(ctl, source, point, NULL, replay, message);
+}
+
+enum err replay_open_subset(struct ctl *ctl, struct source *source, struct source_point point,
+                            const struct store_subset *subset, struct replay **replay,
+                            char *message)
+{
     struct config *config = mem_zero(sizeof *config);
     struct replay *opened = mem_zero(sizeof *opened);
     opened->source = source;
+    opened->subset = subset;
     enum err err = open_temporary(opened, config, message);
+    if (subset != NULL) config->segment_size = SUBSET_SEGMENT_SIZE;
     if (err == OK) err = rebuild(opened, ctl, config, point, message);
     if (err == ERR_NOSPACE) err = store_failed(opened, err, message);
     mem_free(config);
     if (err != OK) replay_close(opened);
     *replay = err == OK ? opened : NULL;
     return err;
+}
+
+enum err replay_reload(struct replay *replay, uint64_t size_max, char *message)
+{
+    struct restore *restore = &replay->restore;
+    struct store_startup startup = {.size_max = size_max};
+    CHECK(replay->subset != NULL);
+    CHECK(replay->pending_size == 0);
+
+    restore->store_config.startup = size_max > 0 ? &startup : NULL;
+    enum err err = restore_reopen(restore, message);
+    restore->store_config.startup = NULL;
+    if (err == ERR_TOO_BIG) return err_say(err, message, "the key index does not fit in memory");
+    return err == OK ? apply(replay, message) : err;
 }
 
 /* Appends and applies @record, which gets its index and term here. */

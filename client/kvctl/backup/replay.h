@@ -16,6 +16,13 @@ struct restore;
  * A large transaction may be committed but not yet rolled forward (storage/prewrite.h). */
 enum err replay_open(struct ctl *ctl, struct source *source, struct source_point point,
                      struct replay **replay, char *message);
+/* The same with an index of only a @subset of the keys, unless that is NULL. Keeps @subset. */
+enum err replay_open_subset(struct ctl *ctl, struct source *source, struct source_point point,
+                            const struct store_subset *subset, struct replay **replay,
+                            char *message);
+/* Rebuilds the index after that subset has changed, in a new replay_store(). After an error, that is NULL until the
+ * next call. ERR_TOO_BIG: the index takes more than @size_max bytes, unless that is 0. */
+enum err replay_reload(struct replay *replay, uint64_t size_max, char *message);
 struct store *replay_store(struct replay *replay);
 /* The revision of the last effect that the state includes. */
 uint64_t replay_revision(const struct replay *replay);

@@ -158,6 +158,8 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
 {
     struct ctl_import *import = mirror->import;
     struct buf libraries = {0};
+    if (import->ctl->pass_size > 0)
+        mirror->passes = mirror_passes_create(import->ctl->index_size, import->ctl->pass_size);
     if (!mirror_load(mirror) || !mirror_find_corrupt(mirror)) return false;
     if (ctl_import_selects_all(import))
         import->library_count = dataset_libraries(&mirror->shards[0]->dataset, &libraries);
@@ -173,10 +175,12 @@ static bool write_rdb(struct mirror *mirror, FILE *file, const struct format *fo
                      write_size(mirror, file, buf_slice(&libraries))) &&
                     encode(mirror, file, buf_slice(&libraries));
     buf_close(&libraries);
+    if (!ok) return false;
+
     import->copied_size = mirror->encoder.flushed_size;
     import->revision = replay_revision(mirror->shards[0]->replay);
     import->time_ms = mirror_checkpoint(mirror).time_ms;
-    return ok;
+    return true;
 }
 
 /* Renames without replacing, and syncs the directory. Some network file systems support only link(). */

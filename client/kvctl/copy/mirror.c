@@ -67,6 +67,7 @@ void mirror_close(struct mirror *mirror)
     encoder_close(&mirror->encoder);
     target_close(&mirror->target);
     mirror_unload(mirror);
+    mirror_passes_destroy(mirror->passes);
 }
 
 /* Returns true after a pause if the attempt that gave @err should be repeated. Other errors fail the import. */

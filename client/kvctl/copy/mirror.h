@@ -10,6 +10,7 @@
 #include "client/kvctl/copy/ctl_live.h"
 #include "client/kvctl/copy/encoder.h"
 #include "client/kvctl/copy/journal.h"
+#include "client/kvctl/copy/mirror_passes.h"
 
 /* One shard of the source. An unsharded source has only shard 0. */
 struct mirror_shard {
@@ -52,6 +53,8 @@ struct mirror {
     struct mirror_shard *shards[SHARDS_MAX]; /* By id; NULL: absent, or not loaded. */
     uint32_t shard_end;                      /* Above the highest id. */
     struct slot_owners *owners;
+    struct mirror_passes
+        *passes; /* NULL: the stores index all keys. Otherwise only walks find keys. */
     struct keydir *corrupt[SPACE_DATABASES]; /* The keys that walks omit; NULL: none. */
     struct encoder encoder;
     struct target target;
@@ -113,6 +116,7 @@ void mirror_import(struct ctl_import *import, const struct ctl_args *args, const
 struct mirror_walk {
     struct mirror *mirror;
     const char *activity;       /* For the progress line. */
+    uint32_t next_pass;         /* Of mirror.passes. */
     uint32_t next_part;         /* Counts through the prefixes and shards of each database. */
     struct mirror_shard *shard; /* NULL: the cursor is not open. */
     uint32_t database,

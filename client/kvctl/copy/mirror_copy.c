@@ -22,7 +22,7 @@ static void show_progress(const struct mirror_walk *walk)
     ctl_progress_say(&walk->mirror->import->progress, text);
 }
 
-bool mirror_next(struct mirror_walk *walk)
+static bool next_in_pass(struct mirror_walk *walk)
 {
     struct mirror *mirror = walk->mirror;
     const struct ctl_import *import = mirror->import;
@@ -34,7 +34,8 @@ bool mirror_next(struct mirror_walk *walk)
             const struct keydir *corrupt = mirror->corrupt[walk->database];
             if (ctl_import_includes(mirror->import, walk->database, walk->item.key) &&
                 (corrupt == NULL || keydir_find(corrupt, walk->item.key) == NULL) &&
-                mirror_owner(mirror, walk->database, walk->item.key) == walk->shard)
+                mirror_owner(mirror, walk->database, walk->item.key) == walk->shard &&
+                (mirror->passes == NULL || mirror_passes_has_key(mirror->passes, walk->item.key)))
                 return true;
         } else if (walk->next_part == SPACE_DATABASES * mirror->shard_end * import->prefix_count) {
             break;
@@ -49,6 +50,20 @@ bool mirror_next(struct mirror_walk *walk)
         }
     }
     return false;
+}
+
+bool mirror_next(struct mirror_walk *walk)
+{
+    struct mirror *mirror = walk->mirror;
+    if (mirror->passes == NULL) return next_in_pass(walk);
+
+    while (walk->next_pass == 0 || !next_in_pass(walk)) {
+        if (!mirror_is_ok(mirror) || !mirror_passes_load(mirror, walk->next_pass)) return false;
+        walk->next_pass++;
+        walk->next_part = 0;
+        walk->shard = NULL;
+    }
+    return true;
 }
 
 enum encoder_result mirror_encode(struct mirror *mirror, uint32_t database,

@@ -81,8 +81,8 @@ static enum err open_replay(struct mirror *mirror, uint32_t at, char *message)
     shard->interruptible = *shard->source;
     shard->interruptible.read_file = read_file;
     shard->interruptible.read_log = read_log;
-    err = replay_open(set->ctl, &shard->interruptible, source_set_point(set, at), &shard->replay,
-                      message);
+    err = replay_open_subset(set->ctl, &shard->interruptible, source_set_point(set, at),
+                             mirror_passes_subset(mirror->passes), &shard->replay, message);
     if (err != OK) close_shard(mirror, id);
     return err;
 }

@@ -170,6 +170,13 @@ static void store_release(struct restore *restore)
     restore->store = NULL;
 }
 
+enum err restore_reopen(struct restore *restore, char *message)
+{
+    store_release(restore);
+    restore->store_config.random_seed++;
+    return store_open(&restore->store_config, &restore->store, message, ERR_MESSAGE_SIZE);
+}
+
 enum err restore_load(struct restore *restore, char *message)
 {
     if (restore->file_size == 0) return OK;
@@ -178,9 +185,7 @@ enum err restore_load(struct restore *restore, char *message)
         return err_say(err, message, "the manifest cannot be written: %s", err_name(err));
     }
     /* As a receiver of a base: the next start finds it, and verifies that its files make the keys they ought to. */
-    store_release(restore);
-    restore->store_config.random_seed++;
-    err = store_open(&restore->store_config, &restore->store, message, ERR_MESSAGE_SIZE);
+    err = restore_reopen(restore, message);
     if (err != OK) return err;
     if (store_last_index(restore->store) != restore->manifest->base_index) {
         return err_say(ERR_CORRUPT, message, "the restored log does not end where the backup does");

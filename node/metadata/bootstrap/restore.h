@@ -53,6 +53,8 @@ bool restore_want(struct restore *restore, struct restore_piece *piece);
 enum err restore_put(struct restore *restore, const struct restore_piece *piece, char *message);
 /* Opens restore.store with the snapshot's state. */
 enum err restore_load(struct restore *restore, char *message);
+/* Closes and opens the store, as restore.store_config now says. After an error, restore.store is NULL. */
+enum err restore_reopen(struct restore *restore, char *message);
 /* Completes the directory. The store has applied its whole log, which ends at @revision. With @resumes_ttls, the time
  * since then does not count against relative TTLs. */
 enum err restore_finish(struct restore *restore, uint64_t revision, bool resumes_ttls,
