@@ -22,8 +22,9 @@ struct saves {
     enum saves_kind requested; /* The core raises it, and the host clears it. */
     bool is_rewrite_requested; /* Likewise, for BGREWRITEAOF. */
     /* The session of the last BGSAVE, and the position in its output where the reply begins. That may be the reply
-     * to EXEC, and the save waits for it. */
-    uint64_t session, position;
+     * to EXEC, and the save waits for it. If replies are off, it goes by session.command_count instead. */
+    uint64_t session, position, command_count;
+    bool is_muted;
     /* Written by the host. */
     bool is_stopping;   /* Further requests must wait, as writes do. */
     bool is_appendonly; /* The parameter appendonly. */

@@ -2,6 +2,7 @@
 """Redis' files in redis-server mode: saving the RDB file, and loading it or an append-only file at startup."""
 
 import contextlib
+import itertools
 import os
 import pathlib
 import shutil
@@ -18,6 +19,19 @@ from redis_mode import NOBODY, Server, UnixClient
 
 NO_SAVE = ("--save", "")
 ONLY_AOF = (*NO_SAVE, "--appendonly", "yes")
+NO_RESERVE = """
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fallocate(int file, int mode, off_t offset, off_t size)
+{
+    if (mode != FALLOC_FL_KEEP_SIZE) return syscall(SYS_fallocate, file, mode, offset, size);
+    errno = EOPNOTSUPP;
+    return -1;
+}
+"""
 
 # None is Debian's Redis. The gate downloads no others.
 RELEASES = (None,) if harness.DETERMINISTIC else (None, "8.8", "valkey")
@@ -98,12 +112,15 @@ class Saving(FilesCase):
         server.wait_exit()
         self.assertEqual(self.saved()[0, b"count"][0], b"%d" % count)
 
-    def test_bgsave_includes_its_large_transaction(self):
-        server, value = self.start(*NO_SAVE), os.urandom(900_000)
-        with Client(server.port, 60) as client:
-            client.pipeline([("MULTI",), *[("SET", n, value) for n in range(40)], ("BGSAVE",), ("SET", "last", "MARK"), ("EXEC",)])
-        wait_until("the save ends", lambda: persistence(server)["rdb_saves"] == "1", 60)
-        self.assertIn(b"\x04last\x04MARK", self.dump.read_bytes())
+    def test_bgsave_includes_its_transaction(self):
+        server = self.start(*NO_SAVE)
+        for count, (size, mode) in enumerate(itertools.product((900_000, 1), ("ON", "OFF")), 1):
+            writes = [("SET", n, os.urandom(size)) for n in range(40)]
+            with Client(server.port, 60) as client:
+                for command in ("CLIENT", "REPLY", mode), ("MULTI",), *writes, ("BGSAVE",), ("SET", "last", f"MARK{count}"), ("EXEC",):
+                    client.send(*command)
+                wait_until("the save ends", lambda count=count: persistence(server)["rdb_saves"] == str(count), 60)
+            self.assertTrue(b"\x04last\x05MARK%d" % count in self.dump.read_bytes(), (size, mode))
 
     def test_a_save_that_waits_for_its_client_does_not_delay_a_stop(self):
         for commands in ([("CLIENT", "REPLY", "SKIP"), ("BGSAVE",), ("BLPOP", "list", 0)],
@@ -640,6 +657,24 @@ class Invariants(FilesCase):
             server.kill()
             subprocess.run(script, shell=True, cwd=self.dir, check=True)
             self.assertEqual(self.keys(), "good", script)
+
+    def test_without_preallocation_a_copy_in_place_counts_after_nosave(self):
+        environment = self.preload("no_fallocate", NO_RESERVE)
+        for stops, script, keys in ((False, "cp -p backup dump.rdb", "good junk"), (True, "chmod 400 dump.rdb", "good junk"),
+                                    (True, "cp -p backup dump.rdb", "good")):
+            server = self.start(**environment)
+            server.call("FLUSHALL")
+            server.call("SET", "good", 1)
+            server.call("SAVE")
+            self.assertLess(self.dump.stat().st_blocks, 64)
+            subprocess.run("rm -f backup && cp -p dump.rdb backup", shell=True, cwd=self.dir, check=True)
+            server.call("SET", "junk", 1)
+            if stops:
+                server.shutdown("NOSAVE")
+                server.wait_exit()
+            server.kill()
+            subprocess.run(script, shell=True, cwd=self.dir, check=True)
+            self.assertEqual(self.keys(), keys, (stops, script))
 
     def test_a_change_of_attributes_is_no_restore(self):
         for count, script in enumerate(("true", "chown -R $(id -u) .", "chmod 400 dump.rdb", "ln dump.rdb link",

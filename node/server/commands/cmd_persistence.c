@@ -72,10 +72,6 @@ void cmd_bgsave(struct eval *eval)
         eval_error(eval, IN_PROGRESS);
         return;
     }
-    /* Without a reply, nothing tells the save when the earlier writes are done. */
-    const struct session *session = eval->session;
-    const bool is_muted = saves != NULL && session->mute != SESSION_REPLIES && session->txn == NULL;
-    if (is_muted && eval_defer_local(eval, session->wait_count > 0, WAIT_PIPELINE)) return;
     if (saves != NULL && saves->is_stopping) {
         eval_error(eval, "ERR the server is shutting down");
         return;
@@ -83,8 +79,10 @@ void cmd_bgsave(struct eval *eval)
     if (!save(eval)) return;
     if (saves != NULL) {
         (void)saves_request(saves, SAVES_BACKGROUND); /* Nobody waits for it. */
-        saves->session = session->mute == SESSION_REPLIES ? session->id : 0;
-        saves->position = session_end(session);
+        saves->session = eval->session->id;
+        saves->position = session_end(eval->session);
+        saves->command_count = eval->session->command_count;
+        saves->is_muted = eval->session->mute != SESSION_REPLIES;
     }
     resp_put_simple(eval->out, "Background saving started"); /* Clients compare this text. */
 }

@@ -220,24 +220,6 @@ static uint64_t last_write_ns(const char *data)
     return last_ns;
 }
 
-/* Whether the last saved file has been put back, to undo the later writes. After a crash, a backup job may as well have
- * moved or compressed it for a moment, unless that was after the last write. */
-static bool is_put_back(const struct dump *dump, const char *data)
-{
-    const struct host_redis_record *record = &dump->record;
-    if (is_known(dump))
-        return !record->is_current &&
-               host_redis_record_is_rewritten(record, &dump->file, last_write_ns(data));
-    return record->is_current || record->is_discarded ||
-           (record->is_untouched ? dump->file.changed_ns : dump->file.modified_ns) >=
-               last_write_ns(data);
-}
-
-static bool is_last_saved(const struct dump *dump)
-{
-    return is_file(&dump->file, &dump->record.files[0]);
-}
-
 static bool is_empty_file(const char *path)
 {
     struct stat status;
@@ -296,9 +278,8 @@ enum err host_redis_files_choose(const struct redis_conf *conf, const char *data
             "cannot load %s, and no data was changed: it is empty; restore it, or delete it",
             conf->dbfilename);
     }
-    if (data == NULL           ? dump.file.size > 0
-        : is_last_saved(&dump) ? is_put_back(&dump, data)
-                               : is_foreign(&dump))
+    if (data == NULL ? dump.file.size > 0
+                     : host_redis_record_is_restore(&dump.record, &dump.file, last_write_ns(data)))
         *load = HOST_REDIS_LOAD_RDB;
     if (*load == HOST_REDIS_LOAD_NOTHING) explain_unloaded(conf, &dump);
     return OK;

@@ -165,19 +165,6 @@ bool host_redis_record_find_writer(const struct host_redis_file *aof,
     return is_found;
 }
 
-bool host_redis_record_is_rewritten(const struct host_redis_record *record,
-                                    const struct host_redis_file *file, uint64_t since_ns)
-{
-    const struct host_redis_file *known = &record->files[0];
-    if (!record->is_untouched || file->origin == HOST_REDIS_IGNORED || record->files[1].size != 0 ||
-        known->changed_ns == file->changed_ns)
-        return false;
-    if (known->has_reserve)
-        return !file->has_reserve && (record->is_discarded || file->changed_ns >= since_ns);
-    return record->is_discarded && known->attributes == file->attributes &&
-           file->changed_ns >= since_ns;
-}
-
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
                                                 const struct host_redis_file *file)
 {
@@ -194,6 +181,27 @@ enum host_redis_origin host_redis_record_origin(const struct host_redis_record *
     }
     return host_redis_record_is_same(&record->inherited, file) ? HOST_REDIS_IGNORED
                                                                : HOST_REDIS_FOREIGN;
+}
+
+bool host_redis_record_is_restore(const struct host_redis_record *record,
+                                  const struct host_redis_file *file, uint64_t last_write_ns)
+{
+    const struct host_redis_file *known = &record->files[0];
+    const bool is_foreign = file->origin == HOST_REDIS_FOREIGN;
+    if (file->size == 0) return false;
+    if (!host_redis_record_is_same(file, known)) return is_foreign;
+
+    if (is_foreign) { /* Touched or replaced. */
+        return record->is_current || record->is_discarded ||
+               (record->is_untouched ? file->changed_ns : file->modified_ns) >= last_write_ns;
+    }
+
+    if (record->is_current || !record->is_untouched || file->origin == HOST_REDIS_IGNORED ||
+        record->files[1].size != 0 || known->changed_ns == file->changed_ns)
+        return false;
+    const bool is_late = file->changed_ns >= last_write_ns;
+    if (known->has_reserve) return !file->has_reserve && (record->is_discarded || is_late);
+    return record->is_discarded && is_late && known->attributes == file->attributes;
 }
 
 bool host_redis_record_write(const char *dbfilename, const struct host_redis_record *record)

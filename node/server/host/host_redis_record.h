@@ -5,13 +5,17 @@
  * path whenever it starts, so data without a record has been served by a release that neither loads nor updates the
  * file, and that file is never loaded over it.
  *
- * A user may also put the known file back, to undo later writes. That changes the file's modification time, but not
- * that of the record, which is set to the same. A copy of the volume changes both or neither. `mv` and `cp -p` change
- * only the file's inode or its ctime. Those count while the empty file `witness` beside the record still has its own,
- * which it loses to a copy of the volume or to `chown -R`.
+ * A user may also put the known file back, to undo later writes. Other tools change the same attributes:
  *
- * A `chmod` that changes nothing also changes only the ctime. To tell the two apart, a saved file has a *reserve* of
- * blocks beyond its end, which overwriting it frees. Without a reserve, the ctime counts only after a NOSAVE. */
+ *   the user runs   the file gets    as also after          which is ruled out by
+ *   cp, touch       another mtime    a copy of the volume   the record, which was given the same mtime
+ *   mv              another inode    a copy of the volume   the empty file `witness`, which keeps its inode and ctime
+ *   cp -p           another ctime    chown -R               the witness
+ *                                    chmod, chown           the *reserve* of blocks beyond the file's end, which only
+ *                                                           overwriting frees; without one, a stop with NOSAVE
+ *
+ * After a crash, a backup job may have moved or compressed the file for a moment. The change then counts only if it
+ * follows the last write. */
 #ifndef KV_SERVER_HOST_HOST_REDIS_RECORD_H
 #define KV_SERVER_HOST_HOST_REDIS_RECORD_H
 
@@ -70,9 +74,9 @@ void host_redis_record_reserve(const char *path);
 void host_redis_record_read(const char *dbfilename, struct host_redis_record *record);
 enum host_redis_origin host_redis_record_origin(const struct host_redis_record *record,
                                                 const struct host_redis_file *file);
-/* Whether the known @file was overwritten with itself after @since_ns, as by `cp -p`. */
-bool host_redis_record_is_rewritten(const struct host_redis_record *record,
-                                    const struct host_redis_file *file, uint64_t since_ns);
+/* Whether @file, with its origin, replaces data that was last written at @last_write_ns. */
+bool host_redis_record_is_restore(const struct host_redis_record *record,
+                                  const struct host_redis_file *file, uint64_t last_write_ns);
 /* Finds the record of the dbfilename whose stop has left @aof. */
 bool host_redis_record_find_writer(const struct host_redis_file *aof,
                                    char dbfilename[REDIS_CONF_NAME_SIZE]);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/commands/multi/txn_inner.h"
 #include "node/config/redis_parameters.h"
 #include "node/engine/cluster_options.h"
 #include "node/engine/shard.h"
@@ -12,6 +13,7 @@
 #include "node/server/commands/cmd_pause.h"
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_redis_files.h"
+#include "node/session/session_route.h"
 #include "node/session/session_route.h"
 #include "node/session/sessions.h"
 
@@ -110,11 +112,22 @@ static uint64_t applied_effect_count(const struct shard *shard)
     return count;
 }
 
+/* Once a write is evaluated, the helper's KV.INDEX waits for it. An EXEC counts again in its internal form. */
+static bool is_evaluating(const struct session *session, uint64_t command_count)
+{
+    if (txn_large_is_running(session)) return session->txn->id <= command_count;
+    return session_completed_count(session) <= command_count + 1 &&
+           (session->trusted_size > 0 || session_awaits_replies(session));
+}
+
 /* The file must include the writes before BGSAVE, and the rest of its transaction. */
 static bool awaits_client(const struct host_redis_save *save)
 {
     const struct session *session = sessions_find(save->net->core, save->saves.session);
-    if (session == NULL || session->released > save->saves.position) return false;
+    if (session == NULL ||
+        (save->saves.is_muted ? !is_evaluating(session, save->saves.command_count)
+                              : session->released > save->saves.position))
+        return false;
     if (save->saves.is_stopping && save->net->core->now_ms >= save->drain_ms) return false;
     return !session->closing;
 }
