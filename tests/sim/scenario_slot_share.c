@@ -145,19 +145,21 @@ TEST(slot_share, scripts_without_keys_notice_a_merge)
     }
 }
 
-/* The client's node has not yet applied the map in which its shard has all slots. */
+/* The script waits in the replica of shard 1 on the client's node, while the slots of shard 1 move to shard 2. */
 TEST(slot_share, a_script_without_keys_notices_a_migration_on_its_way)
 {
-    struct sim *sim = begin(13);
+    struct sim *sim = scenario_shard_begin(NODES, 3, 13);
+    scenario_shard_run(sim, "MOVE 0 1");
+    scenario_shard_run(sim, "SPLIT 0 SHARDS 1,2");
+    for (uint32_t shard = 0; shard < 3; shard++) transfer(sim, shard, shard / 2);
     struct sim_session *client = connect_cluster(sim, 1);
-    struct sim_session *admin = scenario_connect(sim, 0);
     fill(sim);
     EXPECT_TRUE(begins(scenario_call(client, "CLUSTER NODES"), "$"));
     EXPECT_TRUE(begins(scenario_call(client, COUNT_SCRIPT), ":"));
-    sim->nodes[1].disk.stalled_until = sim->now + 5000 * SIM_MS;
-    EXPECT_TRUE(begins(scenario_call(admin, "KV.SHARD MERGE 0 2"), "$"));
-    sim_run_for(sim, 2000);
+    const uint64_t operation = scenario_shard_submit(sim, "MERGE 0 2");
+    sim_freeze(sim, (uint32_t)(sim_core(sim, 1, 1) - sim->nodes), 900);
     EXPECT_TRUE(begins(scenario_call(client, COUNT_SCRIPT), STALE));
+    scenario_shard_wait(sim, operation);
     scenario_end(sim);
 }
 
