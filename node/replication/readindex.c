@@ -93,15 +93,20 @@ bool readindex_has_serving_leader(struct core *core)
 
 bool readindex_defer_to_leader(struct core *core, struct session *session)
 {
+    struct readindex *reads = core->readindex;
     struct head *head = &session->head;
     if (head->read.index == 0 || !readindex_has_serving_leader(core)) return false;
-    if (readindex_can_apply(core) && core->now_ms - head->read.since_ms < core->config->park_ms)
-        return false;
+    /* One read has waited in vain for missed_index, so the others need not. */
+    if (store_applied_index(core->shard->store) >= reads->missed_index &&
+        readindex_can_apply(core)) {
+        if (core->now_ms - head->read.since_ms < core->config->park_ms) return false;
+        reads->missed_index = head->read.index;
+    }
 
     head->read = (struct head_read){0};
     session->indexed_size = 0;
     head->is_lagging = core->more = true;
-    core->readindex->deferred_count++;
+    reads->deferred_count++;
     return true;
 }
 

@@ -72,6 +72,7 @@ struct readindex {
     bool has_asks;                        /* False: none of them is open. */
     uint64_t asks_term;                   /* In which they were taken. */
     uint64_t deferred_count;              /* Reads that were left to the leader. */
+    uint64_t missed_index;                /* They are, at once, until this is applied. */
     uint64_t round_count;                 /* Rounds asked for, repetitions included. */
 };
 

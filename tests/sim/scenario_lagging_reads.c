@@ -1,5 +1,8 @@
 /* Reads of a follower's own replica go to the leader while that replica lags (readindex_defer_to_leader()). */
 #include "node/commands/ranges/query.h"
+#include "node/replication/forwarding/proxy.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "tests/sim/scenario_twopc.h"
 
 #define STALL_MS 600000u
@@ -66,10 +69,12 @@ TEST(lagging_reads, each_kind_gets_the_answer_of_the_leader)
         for (uint32_t i = 0; i < sizeof lines / sizeof lines[0]; i++)
             expect_same(lagging, current, lines[i]);
 
+        const uint64_t begun = sim->now; /* Only the first read has waited for the replica. */
         sim_session_send(lagging, "SET n 1\r\nKEYS n\r\nDEL n\r\nKEYS n");
         const char *const replies[] = {OK_REPLY, "*1\r\n" ONE(n), ":1\r\n", "*0\r\n"};
         for (uint32_t i = 0; i < sizeof replies / sizeof replies[0]; i++)
             EXPECT_TEXT(receive(lagging), replies[i]);
+        EXPECT_LT(sim->now - begun, sim->nodes[node].config.park_ms * SIM_MS);
         end(sim);
     }
 }
@@ -85,13 +90,19 @@ TEST(lagging_reads, a_split_database_combines_local_and_forwarded_parts)
     end(sim);
 }
 
-TEST(lagging_reads, a_range_above_the_reply_limit_is_a_retryable_error)
+static struct sim *begin_with_large_range(void)
 {
     struct sim *sim = scenario_begin(3, 3, 3);
-    static char line[4200] =
+    char line[4200] =
         "EVAL \"for i = 1, 300 do redis.call('set', 'f' .. i, ARGV[1]) end return 1\" 0 ";
     scenario_noise(line + strlen(line), 4000, 1);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, line), ":1\r\n");
+    return sim;
+}
+
+TEST(lagging_reads, a_range_above_the_reply_limit_is_a_retryable_error)
+{
+    struct sim *sim = begin_with_large_range();
     const uint32_t node = follower_of(sim, 0);
     struct sim_session *lagging = scenario_connect(sim, node);
     stall(sim, 0, node, "k");
@@ -99,6 +110,28 @@ TEST(lagging_reads, a_range_above_the_reply_limit_is_a_retryable_error)
     config->output_limit_size = config->max_value_size = 256 * KIB;
     EXPECT_TRUE(starts_with(scenario_call(lagging, "KV.RANGE a z"), "-CLUSTERDOWN"));
     EXPECT_TEXT(scenario_call(lagging, "KV.RANGE a z COUNT"), ":301\r\n");
+    end(sim);
+}
+
+TEST(lagging_reads, the_leader_builds_one_large_reply_at_a_time)
+{
+    struct sim *sim = begin_with_large_range();
+    struct sim_session *clients[4];
+    const uint32_t node = follower_of(sim, 0);
+    const struct core *leader = leader_of(sim, 0)->core;
+    uint32_t waiting_count = 0;
+    stall(sim, 0, node, "k");
+    for (uint32_t i = 0; i < 4; i++) {
+        clients[i] = scenario_connect(sim, node);
+        sim_session_send(clients[i], "KV.RANGE a z");
+    }
+    for (const uint64_t limit = sim->now + 10 * SIM_SECOND; waiting_count == 0;
+         sim_run_until(sim, sim->now + STEP_US)) {
+        EXPECT_LT(sim->now, limit);
+        LIST_EACH(const struct session, proxy, &leader->proxies->all, all)
+            waiting_count += proxy->head.wait == WAIT_ADMISSION;
+    }
+    for (uint32_t i = 0; i < 4; i++) EXPECT_TRUE(starts_with(receive(clients[i]), "*301\r\n"));
     end(sim);
 }
 

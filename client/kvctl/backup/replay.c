@@ -383,12 +383,18 @@ enum err replay_open_subset(struct ctl *ctl, struct source *source, struct sourc
     return err;
 }
 
+void replay_unload(struct replay *replay)
+{
+    CHECK(replay->subset != NULL);
+    CHECK(replay->pending_size == 0);
+    restore_close(&replay->restore);
+}
+
 enum err replay_reload(struct replay *replay, uint64_t size_max, char *message)
 {
     struct restore *restore = &replay->restore;
     struct store_startup startup = {.size_max = size_max};
-    CHECK(replay->subset != NULL);
-    CHECK(replay->pending_size == 0);
+    CHECK(restore->store == NULL);
 
     restore->store_config.startup = size_max > 0 ? &startup : NULL;
     enum err err = restore_reopen(restore, message);

@@ -20,8 +20,9 @@ enum err replay_open(struct ctl *ctl, struct source *source, struct source_point
 enum err replay_open_subset(struct ctl *ctl, struct source *source, struct source_point point,
                             const struct store_subset *subset, struct replay **replay,
                             char *message);
-/* Rebuilds the index after that subset has changed, in a new replay_store(). After an error, that is NULL until the
- * next call. ERR_TOO_BIG: the index takes more than @size_max bytes, unless that is 0. */
+/* Frees that index, so that the subset may change. replay_store() is NULL until a reload succeeds. */
+void replay_unload(struct replay *replay);
+/* ERR_TOO_BIG: the index takes more than @size_max bytes, unless that is 0. */
 enum err replay_reload(struct replay *replay, uint64_t size_max, char *message);
 struct store *replay_store(struct replay *replay);
 /* The revision of the last effect that the state includes. */

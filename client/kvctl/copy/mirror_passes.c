@@ -4,22 +4,24 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/format/reserved.h"
+#include "storage/offsets.h"
 #include "storage/store_memory.h"
 
 #define HASH_END (UINT64_C(1) << 32)
-#define HASH_SEED 1u /* Any but that of a keydir, whose table would be filled unevenly. */
-#define WIDTH_MIN (HASH_END >> 20)
+#define HASH_SEED 1u      /* Any but that of a keydir, whose table would be filled unevenly. */
+#define NARROWING_MAX 64u /* Beyond that, the size of an index hardly depends on the range. */
 
 struct pass {
     uint64_t end;      /* Of its range of hashes, which begins where the previous one ends. */
-    uint64_t size_max; /* For each store; 0: no limit. */
+    uint64_t size_max; /* For all stores together; 0: no limit. */
 };
 
 struct mirror_passes {
     struct store_subset subset;
-    uint64_t size_max;
-    uint64_t base_size; /* Of the largest index without any keys. */
+    uint64_t size_max;  /* For a range, beyond base_size. */
+    uint64_t base_size; /* Of the indexes without any keys. */
     uint64_t width;     /* Of the next range to try. */
+    uint64_t width_min; /* A range of this width is loaded without a limit. */
     struct buf list;    /* struct pass */
     /* What is loaded. The stores read these on several threads. */
     uint64_t begin, end;
@@ -32,11 +34,18 @@ bool mirror_passes_has_key(const struct mirror_passes *passes, struct slice key)
     return passes->begin <= hash && hash < passes->end;
 }
 
+/* Other internal keys can be many, and matter only until the datasets are open. */
+static bool is_read_by_walks(struct slice key)
+{
+    return dataset_is_definition(RESERVED_SPACE, key) || slice_equal(key, reserved_databases()) ||
+           slice_equal(key, slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE));
+}
+
 static bool includes(const void *context, uint16_t space, struct slice key)
 {
     const struct mirror_passes *passes = context;
-    if (!space_has_elements(space))
-        return reserved_in(space, key) || mirror_passes_has_key(passes, key);
+    if (reserved_in(space, key)) return passes->end == 0 || is_read_by_walks(key);
+    if (!space_has_elements(space)) return mirror_passes_has_key(passes, key);
     if (key.size < ELEMENT_PREFIX_SIZE || key.data[0] >= ELEMENT_MERGE) return false;
 
     /* The datasets read the committed transactions once, before the first pass. */
@@ -53,6 +62,7 @@ struct mirror_passes *mirror_passes_create(uint64_t index_size, uint64_t size_ma
     passes->size_max = size_max;
     /* A load takes more than the finished index. */
     passes->width = HASH_END / (1 + (index_size + index_size / 2) / size_max) + 1;
+    passes->width_min = passes->width / NARROWING_MAX + 1;
     passes->ids = keydir_create(0);
     return passes;
 }
@@ -72,28 +82,35 @@ const struct store_subset *mirror_passes_subset(const struct mirror_passes *pass
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-/* Returns the size of the largest index. */
-static uint64_t measure(const struct mirror *mirror, uint32_t *store_count)
+static uint64_t index_size_of(const struct mirror_shard *shard)
+{
+    return shard != NULL ? store_memory(shard->dataset.store)->allocated_size : 0;
+}
+
+static uint64_t total_index_size(const struct mirror *mirror)
 {
     uint64_t size = 0;
-    *store_count = 0;
-    for (uint32_t id = 0; id < mirror->shard_end; id++) {
-        if (mirror->shards[id] == NULL) continue;
-        const uint64_t own = store_memory(mirror->shards[id]->dataset.store)->allocated_size;
-        if (own > size) size = own;
-        ++*store_count;
-    }
+    for (uint32_t id = 0; id < mirror->shard_end; id++) size += index_size_of(mirror->shards[id]);
     return size;
 }
 
+/* Each store may take what those before it have left of @size_max. */
 static enum err reload(struct mirror *mirror, uint64_t size_max, char *message)
 {
     enum err err = OK;
+    uint64_t size = 0;
+    for (uint32_t id = 0; id < mirror->shard_end; id++) {
+        if (mirror->shards[id] == NULL) continue;
+        replay_unload(mirror->shards[id]->replay);
+        dataset_replace_store(&mirror->shards[id]->dataset, NULL);
+    }
     for (uint32_t id = 0; id < mirror->shard_end && err == OK; id++) {
         struct mirror_shard *shard = mirror->shards[id];
         if (shard == NULL) continue;
-        err = replay_reload(shard->replay, size_max, message);
+        const uint64_t left = size_max > size ? size_max - size : 1;
+        err = replay_reload(shard->replay, size_max > 0 ? left : 0, message);
         dataset_replace_store(&shard->dataset, replay_store(shard->replay));
+        if (err == OK) size += index_size_of(shard);
     }
     return err;
 }
@@ -151,23 +168,26 @@ static enum err add_pass(struct mirror *mirror, uint64_t begin, char *message)
 {
     struct mirror_passes *passes = mirror->passes;
     struct pass pass;
-    uint32_t store_count = 0;
-    const uint64_t previous_size = measure(mirror, &store_count);
-    const uint64_t share = passes->size_max / store_count;
+    const uint64_t previous_size = total_index_size(mirror);
     if (begin == 0) {
         passes->base_size = previous_size;
-    } else if (previous_size < passes->base_size + share / 4) {
+    } else if (previous_size < passes->base_size + passes->size_max / 4 &&
+               passes->width < HASH_END) {
         passes->width *= 2;
     }
 
-    enum err err = ERR_TOO_BIG;
-    for (; err == ERR_TOO_BIG; passes->width /= err == ERR_TOO_BIG ? 2 : 1) {
-        if (passes->width > HASH_END - begin) passes->width = HASH_END - begin;
-        pass = (struct pass){.end = begin + passes->width,
-                             .size_max = passes->width > WIDTH_MIN ? passes->base_size + share : 0};
+    enum err err = OK;
+    for (;; passes->width /= 2) {
+        const bool is_limited = passes->width > passes->width_min;
+        pass = (struct pass){.end = passes->width < HASH_END - begin ? begin + passes->width
+                                                                     : HASH_END,
+                             .size_max = is_limited ? passes->base_size + passes->size_max : 0};
         err = load_range(mirror, begin, &pass, message);
-        if (pass.size_max == 0) break;
+        if (err != ERR_TOO_BIG || !is_limited) break;
     }
+    /* No collection explains that range, so the limit was too low for any. */
+    if (err == OK && passes->width <= passes->width_min && keydir_count(passes->ids) == 0)
+        passes->base_size += passes->size_max;
     pass.size_max *= 2; /* A later walk cannot choose another range. */
     buf_append(&passes->list, &pass, sizeof pass);
     return err;

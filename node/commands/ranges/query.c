@@ -21,6 +21,7 @@
 /* A query pauses at this much pending output, unless the client's allowance has grown. */
 #define OUT_PAUSE_SIZE (512u * KIB)
 #define LOOK_AHEAD_MAX 256u /* values requested in one prefetch */
+#define FORWARDED_SMALL_SIZE (256u * KIB)
 #define RESTARTS_MAX 5u
 
 bool query_is_client_full(const struct session *session)
@@ -65,9 +66,18 @@ void query_close_pasts(struct query *query)
     }
 }
 
+static void end_large(const struct query *query)
+{
+    struct core *core = query->core;
+    if (core->queries->large != query) return;
+    core->queries->large = NULL;
+    core->more = true;
+}
+
 static void query_free(struct query *query)
 {
     if (query == NULL) return;
+    end_large(query);
     struct store *store = query->core->shard->store;
     if (!query->is_kept) query->core->queries->count--;
     query_close_pasts(query);
@@ -677,22 +687,37 @@ static enum query_result run_forwarded_slice(struct query *query, struct eval *e
 {
     struct buf *reply = &query->forwarded_reply;
     struct buf *out = eval->out;
+    struct queries *queries = eval->core->queries;
     eval->session->proxy.drop_query = query_drop;
-    eval->out = reply;
-    query->reply_begin = 0;
-    const enum query_result result = run_slice(query, eval, budget);
-    eval->out = out;
-    if (query->is_truncated || reply->size > shard_reply_limit(eval->shard)) {
-        query->is_truncated = false;
-        query_close_pasts(query);
-        return query_error(eval, READINDEX_FAILED_TEXT);
+    if (reply->size + query->gathered.size > FORWARDED_SMALL_SIZE) {
+        if (queries->large == NULL) queries->large = query;
+        if (queries->large != query) {
+            session_defer(eval->session, WAIT_ADMISSION);
+            return QUERY_MORE;
+        }
     }
 
-    if (result == QUERY_DONE) {
+    eval->out = reply;
+    query->reply_begin = 0;
+    enum query_result result = run_slice(query, eval, budget);
+    eval->out = out;
+    if (query->is_truncated || reply->size > shard_reply_limit(eval->shard) ||
+        reply->size > shard_forward_reply_size_max(eval->shard, eval->session)) {
+        query->is_truncated = false;
+        query_close_pasts(query);
+        result = query_error(eval, READINDEX_FAILED_TEXT);
+    } else if (result == QUERY_DONE && out->size == 0) {
+        const struct buf empty = *out;
+        *out = *reply;
+        *reply = empty;
+    } else if (result == QUERY_DONE) {
         buf_append(out, reply->data, reply->size);
-        buf_close(reply);
     }
-    return result;
+    if (result != QUERY_DONE) return result;
+
+    buf_close(reply);
+    end_large(query);
+    return QUERY_DONE;
 }
 
 bool query_takes(const struct session *session, const struct command *command,
@@ -736,7 +761,8 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     if (session_end(session) != before || result == QUERY_DONE)
         add_slice(core, session, result == QUERY_DONE);
     if (result != QUERY_DONE) {
-        const enum wait_reason reason = wait_of(query, session);
+        const bool is_queued = session->head.next_wait == WAIT_ADMISSION;
+        const enum wait_reason reason = is_queued ? WAIT_ADMISSION : wait_of(query, session);
         if (reason == WAIT_RUNNING) core->more = true;
         if (session->head.next_wait == WAIT_NONE) session_defer(session, reason);
         if (eval.waits) query_drop(session); /* Another shard or the leader serves it. */

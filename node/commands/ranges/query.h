@@ -7,7 +7,7 @@
  * So neither the size of a range nor a slow client costs memory.
  *
  * A follower that lags forwards the command instead (readindex_defer_to_leader()). The leader then builds the whole
- * reply before it sends it, up to output-limit.
+ * reply before it sends it, and only one large one at a time.
  *
  * Whoever reads a range in pages asks for the next one at the revision of the first, from the key behind the last. The
  * keys of a page are kept for some seconds for that, so that they need not be found in the log again.
@@ -53,7 +53,8 @@ struct query_options {
     bool has_commit; /* KV.HISTORY WITHCOMMIT */
 };
 struct queries {
-    uint32_t count;                       /* Read commands that are executing in slices. */
+    uint32_t count;            /* Read commands that are executing in slices. */
+    const struct query *large; /* The only forwarded one whose reply may grow large; NULL: none. */
     struct query *pages[QUERY_PAGES_MAX]; /* Resumable range scans, or NULL. */
 };
 
