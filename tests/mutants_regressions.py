@@ -358,4 +358,18 @@ MUTANTS = [
         "__builtin_ctzll(left)) == UINT64_MAX) return;",
         ["scenarios slot_share.a_read_that_began_in_isolation"],
     ),
+    (
+        "queries: a large value bypasses the forwarded reply",
+        "node/engine/eval_value.c",
+        "eval->out != &eval->session->out ||",
+        "",
+        ["scenarios lagging_reads.a_large_value"],
+    ),
+    (
+        "members: a name is free until its removal is recorded",
+        "node/server/commands/cmd_member.c",
+        "} else if (before != NULL && before->state == CONF_CHANGE_LEAVING) {",
+        "} else if (before != NULL && before->state == CONF_CHANGE_GONE) {",
+        ["scenarios member.a_name_is_reserved"],
+    ),
 ]

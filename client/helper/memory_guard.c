@@ -22,13 +22,13 @@ STATIC_CHECK(STEP_SIZE + MARGIN_SIZE < HELPER_HEADROOM_SIZE, "the node's cache l
 
 static uint64_t checked_size; /* mem_used() at the last check. */
 
-static _Noreturn void give_up(uint64_t needed_size)
+static _Noreturn void give_up(void)
 {
     char text[CTL_SIZE_TEXT];
     (void)dprintf(STDERR_FILENO,
-                  "the export needs at least %s of free memory: add memory, or run kvctl export "
-                  "on another machine\n",
-                  ctl_size_text(needed_size, text));
+                  "the export has run out of memory after using %s: add memory, or run kvctl "
+                  "export on another machine\n",
+                  ctl_size_text(checked_size, text));
     temporary_store_abandon_all();
     _exit(CTL_REFUSED);
 }
@@ -44,7 +44,7 @@ static void on_growth(void)
     const uint64_t used = mem_used();
     if (used < checked_size + STEP_SIZE) return;
     for (uint32_t i = 0; !fits(used - checked_size); i++) {
-        if (i == WAITS_MAX) give_up(used + MARGIN_SIZE);
+        if (i == WAITS_MAX) give_up();
         (void)usleep(WAIT_US);
     }
     checked_size = used;

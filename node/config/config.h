@@ -127,6 +127,7 @@ struct config {
     uint64_t replica_stack_size; /* Of each further replica, if an rlimit counts it; otherwise 0. */
     uint64_t other_index_size;   /* Of this node's other shards; the host keeps it current. */
     uint32_t other_shard_count;  /* Likewise: how many other shards this node runs. */
+    bool is_loading;             /* Not an option: the node only loads Redis' files. */
     uint32_t entry_effects_max;  /* Not an option: more effects make a large transaction. */
     uint32_t snapshot_size_max;  /* Not an option: unless 0, a lower limit for read snapshots. */
     uint32_t slice_units;        /* Not an option: a task that does more work becomes a job. */

@@ -214,7 +214,8 @@ static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
                           eval->shard->jobs.roll_forward == NULL &&
                           ((eval->shard->jobs.count == 0 && !eval->shard->measures_growth) ||
                            (eval->command->flags & CMD_WRITE) == 0);
-    if (!is_final || !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
+    if (!is_final || eval->out != &eval->session->out ||
+        !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
         resp_put_bulk(eval->out, value);
         return;
     }

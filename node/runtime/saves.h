@@ -21,6 +21,7 @@ enum saves_kind {
 struct saves {
     enum saves_kind requested; /* The core raises it, and the host clears it. */
     bool is_rewrite_requested; /* Likewise, for BGREWRITEAOF. */
+    bool is_flushed;           /* Likewise, for FLUSHALL, which reaches any save point. */
     /* The session of the last BGSAVE, and the position in its output where the reply begins. That may be the reply
      * to EXEC, and the save waits for it. If replies are off, it goes by session.command_count instead. */
     uint64_t session, position, command_count;

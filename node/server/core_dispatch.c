@@ -22,6 +22,7 @@
 #include "node/engine/run/shard_run.h"
 #include "node/engine/slots/ownership.h"
 #include "node/pubsub/push.h"
+#include "node/replication/bus/topology.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/replication/role.h"
 #include "node/runtime/sharding.h"
@@ -106,7 +107,7 @@ static enum core_result run_ahead(struct core *core, struct session *session,
 
 /* ---- where a command runs ---------------------------------------------------------------------------- */
 
-/* Returns true if the command requests the cluster topology and no leader is reachable. */
+/* Returns true if the command requests the cluster topology, and this node cannot tell it. */
 static bool lacks_topology(struct core *core, const struct session *session,
                            const struct call *call)
 {
@@ -114,7 +115,8 @@ static bool lacks_topology(struct core *core, const struct session *session,
     /* CLUSTER is rejected on other ports. */
     if (call->command->query == QUERY_SLOT && session->mode != CLIENT_MODE_CLUSTER) return false;
     return (subcommand_find(call->command, call->args[1])->flags & SUBCOMMAND_MAP) != 0 &&
-           !leader_in_reach(core);
+           (!leader_in_reach(core) ||
+            (session->mode == CLIENT_MODE_CLUSTER && topology_is_incomplete(core)));
 }
 
 /* A replica that lags leaves a search to the leader. Without a leader, the search is parked like any command. */

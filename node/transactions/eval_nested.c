@@ -22,7 +22,7 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 
-#define DEPTH_MAX 2u /* KV.ONCE of KV.TXN of commands */
+#define DEPTH_MAX 2u /* KV.ONCE of KV.TXN of commands, inside MULTI or not. */
 #define INLINE_SLICES 16u
 #define PART_UNITS 4u
 
@@ -39,7 +39,8 @@ void eval_mark_transaction(struct eval *eval, struct eval_mark *mark)
 static uint32_t depth_of(const struct eval *eval)
 {
     uint32_t depth = 0;
-    for (const struct eval *at = eval->whole; at != NULL; at = at->whole) depth++;
+    for (const struct eval *at = eval->whole; at != NULL; at = at->whole)
+        depth += at->command->kind != COMMAND_TRANSACTION;
     return depth;
 }
 

@@ -122,6 +122,23 @@ class Saving(FilesCase):
                 wait_until("the save ends", lambda count=count: persistence(server)["rdb_saves"] == str(count), 60)
             self.assertTrue(b"\x04last\x05MARK%d" % count in self.dump.read_bytes(), (size, mode))
 
+    def test_flushall_reaches_a_save_point(self):
+        server = self.start("--save", "3600 1000")
+        server.call("SET", "flushed", 1)
+        server.call("SAVE")
+        server.call("FLUSHALL")
+        wait_until("the file is empty", lambda: b"flushed" not in self.dump.read_bytes())
+
+    def test_a_stop_cancels_an_outdated_save(self):
+        server = self.start()
+        server.call("SET", "first", 1)
+        helper_of(server, lambda: server.call("BGSAVE"))  # It never ends.
+        server.call("SET", "second", 1)
+        server.stop()
+        self.assertEqual({key for _, key in self.saved()}, {b"first", b"second"})
+        self.assertRegex(server.log.read_text(), "saving dump.rdb before the stop")
+        self.assertNotIn("cannot save", server.log.read_text())
+
     def test_a_save_that_waits_for_its_client_does_not_delay_a_stop(self):
         for commands in ([("CLIENT", "REPLY", "SKIP"), ("BGSAVE",), ("BLPOP", "list", 0)],
                          [("MULTI",), ("BGSAVE",), ("EVAL", "while true do end", 0), ("EXEC",)]):

@@ -97,12 +97,13 @@ class Passes(FilesCase):
             put_keys(server, 100_000, "x")
             client.call("SELECT", 3)
             put_collections(client, 30, 2000)
-            client.call("SADD", "larger than a pass", *(f"{n:0200}" for n in range(30_000)))
+            client.call("SADD", "larger than a pass", *(f"{n:0200}" for n in range(60_000)))
         files = []
         for mib in 45, 10_000:
             self.leave(mib)
             self.assertEqual(server.call("SAVE"), "OK")
             files.append(shutil.copy(self.dump, self.top / f"{mib}.rdb"))
+        self.assertRegex(server.log.read_text(), 'the index of the collection "larger than a pass" takes most')
         # Each pass selects its databases again.
         self.assertGreater(files[0].stat().st_size, files[1].stat().st_size + 8)
         in_passes, whole = map(self.restored, files)
@@ -149,7 +150,7 @@ class Passes(FilesCase):
         self.leave(1)
         os.kill(helper, signal.SIGCONT)
         wait_until("the save fails", lambda: b"rdb_last_bgsave_status:err" in server.call("INFO"), 60)
-        self.assertRegex(server.log.read_text(), "needs at least .* of free memory: add memory")
+        self.assertRegex(server.log.read_text(), "has run out of memory after using .*: add memory")
         self.assertEqual((self.dump.read_bytes(), list(self.dir.glob("**/helper/*"))), (saved, []))
         self.leave(45)
         self.assertEqual(server.call("SAVE"), "OK")
@@ -178,7 +179,7 @@ class SmallContainer(FilesCase):
         self.assertEqual(self.client.call("SAVE"), "OK")
         self.assertGreater(self.dump.stat().st_size, count * len(value))
 
-    def test_a_server_that_is_full_of_small_keys_is_saved(self):
+    def test_a_server_that_is_full_of_small_keys_is_saved_and_restored(self):
         with self.assertRaisesRegex(ReplyError, "^OOM"):
             put_keys(self.server, 10_000_000, "x" * 60)
         count = self.client.call("DBSIZE")
@@ -186,6 +187,9 @@ class SmallContainer(FilesCase):
         self.assertEqual(self.client.call("SAVE"), "OK")
         with loaded(self.dump) as redis:
             self.assertEqual(redis.call("DBSIZE"), count)
+        self.server.kill()
+        shutil.rmtree(self.dir / "flashkv-data")
+        self.assertEqual(self.start().call("DBSIZE"), count)
 
 
 if __name__ == "__main__":

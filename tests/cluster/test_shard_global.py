@@ -66,10 +66,11 @@ class GlobalState(unittest.TestCase):
         call("ACL", "SETUSER", "app", "+@all")
         for key in KEYS:
             self.assertEqual("OK", self.client.pipeline([("MULTI",), ("INCR", key), delete, ("EXEC",)])[-1][1])
-            sha = call("SCRIPT", "LOAD", "return 8")
-            call("KV.TXN", "IF", 1, "EXISTS", key, "THEN", 1, 2, "SCRIPT", "FLUSH")
+            _, (sha, _) = call("KV.TXN", "IF", 1, "EXISTS", key, "THEN", 2, 3, "SCRIPT", "LOAD", "return 8", 2, "SCRIPT", "FLUSH")
             for other in KEYS:
                 self.assertRaisesRegex(ReplyError, "NOSCRIPT", call, "EVALSHA", sha, 1, other)
+            _, (_, sha) = call("KV.TXN", "IF", 1, "EXISTS", key, "THEN", 2, 2, "SCRIPT", "FLUSH", 3, "SCRIPT", "LOAD", "return 9")
+            self.assertEqual([9, 9], [call("EVALSHA", sha, 1, other) for other in KEYS])
 
     def test_a_revocation_applies_inside_scripts(self):
         self.split()

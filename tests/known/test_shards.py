@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Known issues that need several shards or nodes."""
 
+import os
 import time
 
 from known import PATIENCE, Case, ask, expected_failure, happens, harness, has_input, info
@@ -45,6 +46,25 @@ class ForgottenTopology(Case):
         happens(lambda: count() in range(100), 10)
         with expected_failure(r"not found in '\d\d'"):
             self.assertRegex(str(count()), "^100$|reload the topology")
+
+
+class RangeWithOldMap(Case):
+    def test_a_range_is_served_during_a_snapshot_of_shard_0(self):
+        cluster = self.sharded(3, retention="1mb", max_value="64kb", segment_size="256kb", ship_rate="512kb")
+        first, _, late = cluster.nodes
+        lead(cluster, first, first)
+        client = self.connect(first)
+        client.pipeline([("SET", key, 1) for key in range(8)])
+        late.kill()
+        cluster.run("SPLIT", 0, "CONFIRM")
+        client.call("SELECT", 9)
+        for start in range(0, 1000, 20):
+            client.pipeline([("SET", key, os.urandom(30_000)) for key in range(start, start + 20)])
+
+        late.start()
+        wait_until("other reads are served", lambda: late.call("EXISTS", *range(8), timeout=PATIENCE) == 8, PATIENCE)
+        with expected_failure("CLUSTERDOWN"):
+            self.assertEqual(ask(self.connect(late), "KV.RANGE", "0", "9", "COUNT"), 8)
 
 
 class SpuriousAbort(Case):

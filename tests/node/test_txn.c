@@ -19,6 +19,17 @@ TEST(txn, what_was_queued_is_carried_out_at_one_moment)
     fixture_close(&f);
 }
 
+TEST(txn, kv_once_around_kv_txn_works_as_it_does_outside)
+{
+    struct fixture f;
+    fixture_open(&f);
+    EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nKV.ONCE c 1 KV.TXN THEN 1 2 INCR k\r\nEXEC\r\n"),
+                "+OK\r\n+QUEUED\r\n*1\r\n*2\r\n:1\r\n*1\r\n:1\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.ONCE c 1 KV.TXN THEN 1 2 INCR k"), "*2\r\n:1\r\n*1\r\n:1\r\n");
+    EXPECT_TEXT(fixture_say(&f, "GET k"), "$1\r\n1\r\n");
+    fixture_close(&f);
+}
+
 TEST(txn, one_transaction_is_one_entry)
 {
     struct fixture f;

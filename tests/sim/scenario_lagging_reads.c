@@ -23,11 +23,14 @@ static void stall(struct sim *sim, uint32_t shard, uint32_t node, const char *ke
 
 static void end(struct sim *sim)
 {
+    uint32_t node = NOBODY;
     for (uint32_t i = 0; i < sim->core_count; i++) {
-        if (sim->nodes[i].disk.stalled_until <= sim->now) continue;
+        if (sim->nodes[i].disk.stalled_until > sim->now) node = sim->nodes[i].number;
         sim->nodes[i].disk.stalled_until = 0;
-        sim_crash(sim, sim->nodes[i].number, true);
-        EXPECT_TRUE(sim_start(sim, sim->nodes[i].number));
+    }
+    if (node != NOBODY) {
+        sim_crash(sim, node, true);
+        EXPECT_TRUE(sim_start(sim, node));
     }
     scenario_end(sim);
 }
@@ -90,6 +93,28 @@ TEST(lagging_reads, a_split_database_combines_local_and_forwarded_parts)
     end(sim);
 }
 
+TEST(lagging_reads, a_revocation_applies_to_an_old_token)
+{
+    char line[512];
+    struct sim *sim = begin(5);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *admin = scenario_connect(sim, 1);
+    transfer(sim, BYSTANDER, 1);
+    EXPECT_TEXT(scenario_call(admin, "ACL SETUSER app on >secret ~* +@all"), OK_REPLY);
+    EXPECT_TEXT(scenario_call(reader, "AUTH app secret"), OK_REPLY);
+    const char *token = strchr(scenario_call(reader, "KV.RANGE a z REVISION") + strlen("*2\r\n"),
+                               '\n') +
+                        1;
+    (void)snprintf(line, sizeof line, "KV.GET b AT %.*s", (int)strcspn(token, "\r"), token);
+    EXPECT_TRUE(starts_with(scenario_call(reader, line), "*3"));
+
+    for (uint32_t shard = 0; shard < SHARD_COUNT; shard++)
+        sim_core(sim, shard, 0)->disk.stalled_until = sim->now + STALL_MS * SIM_MS;
+    EXPECT_TEXT(scenario_call(admin, "ACL SETUSER app resetkeys"), OK_REPLY);
+    EXPECT_TRUE(starts_with(scenario_call(reader, line), "-NOPERM"));
+    end(sim);
+}
+
 static struct sim *begin_with_large_range(void)
 {
     struct sim *sim = scenario_begin(3, 3, 3);
@@ -110,6 +135,21 @@ TEST(lagging_reads, a_range_above_the_reply_limit_is_a_retryable_error)
     config->output_limit_size = config->max_value_size = 256 * KIB;
     EXPECT_TRUE(starts_with(scenario_call(lagging, "KV.RANGE a z"), "-CLUSTERDOWN"));
     EXPECT_TEXT(scenario_call(lagging, "KV.RANGE a z COUNT"), ":301\r\n");
+    end(sim);
+}
+
+TEST(lagging_reads, a_large_value_keeps_its_place_in_the_reply)
+{
+    struct sim *sim = scenario_begin(3, 3, 6);
+    const uint32_t node = follower_of(sim, 0);
+    struct sim_session *lagging = scenario_connect(sim, node);
+    struct sim_session *current = scenario_connect(sim, sim_leader(sim));
+    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].config.max_value_size = 8 * MIB;
+    EXPECT_TEXT(
+        scenario_call(current, "EVAL \"return redis.call('set', 'b', ('x'):rep(4200000))\" 0"),
+        OK_REPLY);
+    stall(sim, 0, node, "k");
+    expect_same(lagging, current, "KV.RANGE a z");
     end(sim);
 }
 

@@ -1,6 +1,7 @@
 /* Members come and go while the worst happens: what was acknowledged stays, and who is no member elects nobody. */
 #include "node/metadata/bootstrap/identity.h"
 #include "node/metadata/bootstrap/removal.h"
+#include "node/replication/membership/conf_change.h"
 #include "node/server/core_inner.h"
 #include "raft/guard.h"
 #include "raft/replica.h"
@@ -108,6 +109,30 @@ TEST(member, who_slept_while_all_others_were_replaced_finds_the_new_ones)
                 NULL);
     settle(sim);
     EXPECT_EQ(scenario_get(sim, NOBODY, "k"), 7);
+    scenario_end(sim);
+}
+
+static bool is_recorded_as_removed(struct sim *sim, const char *name)
+{
+    struct conf_change rows[CONF_CHANGE_MAX];
+    const uint32_t count = conf_change_list(sim->nodes[sim_leader(sim)].core, rows);
+    for (uint32_t i = 0; i < count; i++) {
+        if (rows[i].state == CONF_CHANGE_GONE && strcmp(rows[i].name, name) == 0) return true;
+    }
+    return false;
+}
+
+TEST(member, a_name_is_reserved_at_every_step_of_its_removal)
+{
+    struct sim *sim = begin(3, 1);
+    add(sim, 3, SIM_WISH_VOTER);
+    wish(sim, SIM_DEED_REMOVE, 3, SIM_WISH_OUT);
+    for (uint32_t i = 0; !is_recorded_as_removed(sim, "n4"); i++) {
+        EXPECT_LT(i, 4000);
+        const char *reply = scenario_ask(sim, NOBODY, "KV.MEMBER ADD n4 n4:1 LEARNER");
+        if (reply[0] != '-') fail_msg("%s", reply);
+        sim_run_for(sim, 5);
+    }
     scenario_end(sim);
 }
 

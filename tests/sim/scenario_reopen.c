@@ -101,10 +101,8 @@ TEST(reopen, a_local_read_never_sees_the_placeholder)
         EXPECT_TEXT(scenario_call(client, "GET k"), ONE);
         sim_run_for(sim, 2 * CALL_MS - 500);
         sim_session_send(client, "KEYS k");
-        EXPECT_TEXT(sim_session_receive(client, 300), "");
+        EXPECT_TEXT(sim_session_receive(client, 300), "*1\r\n$1\r\nk\r\n");
         EXPECT_TRUE(is_reopening(sim, node));
-        /* Afterwards, local reads may be as stale as after a restart. */
-        if (!is_local) EXPECT_TEXT(sim_session_receive(client, 3000), "*1\r\n$1\r\nk\r\n");
         end(sim, node, 1);
     }
 }

@@ -197,6 +197,21 @@ TEST(slot_share, a_restarted_node_gets_the_topology_of_the_host_from_its_peers)
     scenario_end(sim);
 }
 
+TEST(slot_share, a_restarted_node_lists_no_stand_in_for_a_leader_that_is_up)
+{
+    for (uint64_t seed = 20; seed < 25; seed++) {
+        struct sim *sim = begin_with_crashed_master(seed);
+        sim_net_block(sim, 2, 1);
+        EXPECT_TRUE(sim_start(sim, 1));
+        struct sim_session *session = connect_cluster(sim, 1);
+        sim_session_send(session, "CLUSTER NODES");
+        EXPECT_TEXT(sim_session_receive(session, sim->nodes[1].config.park_ms / 4), "");
+        sim_net_heal(sim);
+        EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), "$"));
+        scenario_end(sim);
+    }
+}
+
 TEST(slot_share, a_read_that_began_in_isolation_is_checked_again)
 {
     const char *const lines[] = {"DBSIZE", "EVAL_RO \"return redis.call('DBSIZE')\" 0"};

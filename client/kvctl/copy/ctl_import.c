@@ -28,7 +28,7 @@ void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     ctl_progress_end(&import->progress);
-    const bool resumes = import->can_resume && import->target != NULL &&
+    const bool resumes = import->can_resume && !import->ctl->is_helper && import->target != NULL &&
                          import->target->marker[0] != 0;
     import->exit = ctl_complain(
         import->ctl, exit, code, "%s%s%s", text,

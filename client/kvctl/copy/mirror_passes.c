@@ -1,6 +1,7 @@
 #include "client/kvctl/copy/mirror_passes.h"
 
 #include "client/kvctl/copy/mirror.h"
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/format/reserved.h"
@@ -25,7 +26,8 @@ struct mirror_passes {
     struct buf list;    /* struct pass */
     /* What is loaded. The stores read these on several threads. */
     uint64_t begin, end;
-    struct keydir *ids; /* Of the collections whose subkeys are included. */
+    struct keydir *ids;                  /* Of the collections whose subkeys are included. */
+    char key_text[CTL_IMPORT_TEXT_SIZE]; /* One of them. */
 };
 
 bool mirror_passes_has_key(const struct mirror_passes *passes, struct slice key)
@@ -134,6 +136,7 @@ static uint64_t add_ids(struct mirror_passes *passes, struct dataset *dataset)
                 !metadata_decode(dataset_value(dataset, &item), &metadata) ||
                 (metadata.flags & METADATA_SUBKEYS) == 0)
                 continue;
+            if (count == 0) (void)ctl_import_key_text(item.key, passes->key_text);
             add_id(passes, &metadata.id);
             add_id(passes, &metadata.delta);
             count++;
@@ -160,6 +163,10 @@ static enum err load_range(struct mirror *mirror, uint64_t begin, struct pass *p
 
     err = reload(mirror, pass->size_max, message);
     if (err != ERR_TOO_BIG || collection_count > 1) return err;
+    ctl_note(mirror->import->ctl, &mirror->import->progress,
+             "the index of the collection \"%s\" takes most of the free memory: if it grows, "
+             "saves will fail; add memory, or split it",
+             passes->key_text);
     pass->size_max = 0;
     return reload(mirror, 0, message);
 }

@@ -354,6 +354,10 @@ static void handle_rejection(struct target *target, const struct target_batch *b
         ctl_sleep_ms(RECLAIM_RETRY_MS);
         return;
     }
+    if (target->is_full && target->import->ctl->is_helper)
+        ctl_import_fail(target->import, CTL_REFUSED, "target",
+                        "the data needs more memory than this server may use: add memory, or raise "
+                        "memory-limit and maxmemory");
     /* A new copy has smaller transactions, and stages no value next to the old one. It cannot help otherwise. */
     if (strstr(target->diverged, "TOOBIG") == NULL &&
         (!target->is_full || batch != &target->staging || target->is_bulk))

@@ -14,6 +14,8 @@
 #include "node/engine/slots/ownership_guard.h"
 #include "node/runtime/context.h"
 #include "node/runtime/glob.h"
+#include "node/runtime/net.h"
+#include "node/runtime/saves.h"
 #include "node/session/user.h"
 #include "node/types/type.h"
 #include "storage/base/limits.h"
@@ -216,6 +218,8 @@ void cmd_flushdb(struct eval *eval)
 
 void cmd_flushall(struct eval *eval)
 {
+    struct saves *saves = eval->core->net->saves;
+    if (saves != NULL) saves->is_flushed = true;
     flush(eval, 1u << eval->database | databases_in_use(eval->shard));
 }
 

@@ -104,10 +104,18 @@ bool query_names_revision(const struct query *query)
     return query->options.has_at || query->options.tells_revision;
 }
 
+static bool lacks_revision(const struct query *query)
+{
+    return query->part->revision > store_newest_revision(query->core->shard->store);
+}
+
 static bool needs_read_index(const struct query *query, const struct eval *eval)
 {
     const struct shard *shard = eval->shard;
-    if (query->part != NULL) return query->part->revision > store_newest_revision(shard->store);
+    /* The current users apply to an old revision too. Without a leader, the known ones do. */
+    if (query->part != NULL)
+        return lacks_revision(query) ||
+               (!readindex_is_spared(eval->core) && replica_leader(shard->replica) != 0);
     if (!readindex_is_spared(eval->core)) return true;
 
     /* Local reads stay available on a node that lags. */
@@ -138,7 +146,7 @@ enum query_result query_wait_for_state(struct query *query, struct eval *eval)
         return QUERY_MORE;
     }
     if (state == READINDEX_FAILED) {
-        is_recent = query->part == NULL && readindex_is_spared(core);
+        is_recent = query->part != NULL ? !lacks_revision(query) : readindex_is_spared(core);
         if (!is_recent) return query_error(eval, READINDEX_FAILED_TEXT);
     }
 

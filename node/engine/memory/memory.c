@@ -36,7 +36,8 @@ void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
     memory->log_buffer_size = config_shard_buffer_limit(shard->config, LOG_BUFFER_SIZE);
     memory->least_id = node_id;
     memory->least_size = size;
-    memory->index_size_max = config_index_limit(size);
+    /* What a full node has saved must fit again, although a load is admitted by high estimates. */
+    memory->index_size_max = config_index_limit(size) + (shard->config->is_loading ? size / 16 : 0);
     memory->reserve_size = size / 64;
     memory->value_size_max = size <= config_usable_memory(shard->config) / 2 ? size / 32
                                                                              : UINT64_MAX;

@@ -32,6 +32,16 @@ void topology_get(const struct core *core, struct topology *topology)
     }
 }
 
+bool topology_is_incomplete(const struct core *core)
+{
+    const struct shard_map *map = topology_map(core);
+    if (map == NULL || core->now_ms - core->started_ms >= core->config->park_ms / 2) return false;
+    for (uint32_t first = 0; first < SLOT_COUNT; first = shard_map_run_end(map, 0, first) + 1) {
+        if (shard_status_leader(core, map->owners[0][first]) == 0) return true;
+    }
+    return false;
+}
+
 uint64_t topology_master(const struct core *core, const struct topology *topology, uint64_t node)
 {
     const struct shard_map *map = topology_map(core);

@@ -21,6 +21,8 @@ const struct shard_map *topology_map(const struct core *core);
 void topology_get(const struct core *core, struct topology *topology);
 /* Returns the leader of @shard, or its stand-in. All nodes that have the same view choose the same one. */
 uint64_t topology_shard_master(const struct core *core, uint32_t shard);
+/* True just after a start, until this node has heard of the leaders. Stand-ins would mislead a client then. */
+bool topology_is_incomplete(const struct core *core);
 /* Returns @node if it is a master, otherwise its master. */
 uint64_t topology_master(const struct core *core, const struct topology *topology, uint64_t node);
 

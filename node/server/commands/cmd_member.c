@@ -329,6 +329,9 @@ static enum member_check_answer check_add(struct request *request, const struct 
     node->level = WIRE_LEVEL_MEMBERS; /* The node reports its real level when it joins. */
     if (before != NULL && before->state == CONF_CHANGE_GONE) {
         node->removed = day_of(request, before->removed_ms);
+    } else if (before != NULL && before->state == CONF_CHANGE_LEAVING) {
+        /* It has left the configuration, and its removal is about to be recorded. */
+        node->removed = day_of(request, request->core->shard->now.wall_ms);
     }
     request->next.members[request->next.count++] = (struct guard_member){
         .id = row->id, .address = row->address, .role = GUARD_STANDBY};

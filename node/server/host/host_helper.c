@@ -154,6 +154,7 @@ void host_helper_cancel(struct host_helper *helper)
     if (helper->pid == 0) return;
     helper->is_cancelled = true;
     (void)kill(helper->pid, SIGTERM); /* It is not reaped yet. */
+    (void)kill(helper->pid, SIGCONT);
 }
 
 void host_helper_close(struct host_helper *helper)

@@ -92,6 +92,7 @@ static void isolate(struct config *config, const char *path)
     config->client = config->cluster_client = config->http = off;
     config->tls_client = config->tls_cluster_client = config->tls_http = off;
     config->renames = (struct slice){0};
+    config->is_loading = true;
     config->unix_socket[0] = config->audit[0] = 0;
     if (config->log_level == CONFIG_INFO) config->log_level = CONFIG_WARN;
     host_log_level((int)config->log_level);

@@ -14,7 +14,6 @@
 #include "node/server/host/host_log.h"
 #include "node/server/host/host_redis_files.h"
 #include "node/session/session_route.h"
-#include "node/session/session_route.h"
 #include "node/session/sessions.h"
 
 #define CHECK_MS 250u
@@ -141,6 +140,7 @@ static void begin(struct host_redis_save *save)
     saves->begun_count++;
     saves->begun_ms = save->net->core->now_ms;
     saves->session = 0;
+    saves->is_flushed = false;
     save->effect_count = applied_effect_count(save->net->core->shard);
     save->error[0] = 0;
     save->stage = HOST_REDIS_SAVE_WRITING;
@@ -193,7 +193,7 @@ static bool is_due(const struct host_redis_save *save)
         const uint64_t seconds = strtoull(at, &rest, 10);
         const uint64_t changes = strtoull(rest, &rest, 10);
         if (rest == at) break;
-        is_reached = elapsed_ms / 1000 >= seconds && count >= changes;
+        is_reached = save->saves.is_flushed || (elapsed_ms / 1000 >= seconds && count >= changes);
         at = rest;
     }
     buf_close(&points);
@@ -270,21 +270,37 @@ static bool needs_last_save(const struct host_redis_save *save, enum net_shutdow
     return save->conf->appendonly && dump == HOST_REDIS_DUMP_MISSING;
 }
 
+/* The last save would replace it at once. A client's SAVE still gets its reply. */
+static void cancel_outdated(struct host_redis_save *save, enum net_shutdown how)
+{
+    if (save->stage != HOST_REDIS_SAVE_WRITING || save->saves.running == SAVES_FOREGROUND ||
+        save->net->core->shard->effect_count == save->effect_count || !needs_last_save(save, how))
+        return;
+    host_helper_cancel(&save->helper);
+    save->stage = HOST_REDIS_SAVE_CANCELLED;
+    save->saves.running = SAVES_NONE; /* It has not failed. */
+}
+
 bool host_redis_save_before_stop(struct host_redis_save *save, enum net_shutdown how)
 {
     struct core *core = save->net->core;
     /* A thread must not publish a file after the node has released its locks. */
     if (save->stage == HOST_REDIS_SAVE_FINISHING) return false;
     if (how == NET_SHUTDOWN_NOSAVE || core->stage != CORE_RUNNING) return true;
-    if (!save->saves.is_stopping) save->drain_ms = core->now_ms + DRAIN_MS;
+    const bool may_save = how == NET_SHUTDOWN_SAVE || !(save->is_temporary || is_encrypted(save));
+    if (!save->saves.is_stopping) {
+        save->drain_ms = core->now_ms + DRAIN_MS;
+        if (may_save) cancel_outdated(save, how);
+    }
     save->saves.is_stopping = true;
     cmd_pause_writes(core);
     if (save->stage != HOST_REDIS_SAVE_IDLE || save->saves.requested != SAVES_NONE) return false;
-    const bool may_save = how == NET_SHUTDOWN_SAVE || !(save->is_temporary || is_encrypted(save));
     if (may_save && !save->has_last_save && !cmd_pause_drain(core, core->now_ms >= save->drain_ms))
         return false;
     if (may_save && !save->has_last_save && needs_last_save(save, how)) {
         save->has_last_save = true;
+        host_log_printf(1, "rdb_saved", "saving %s before the stop; writes are paused",
+                        save->conf->dbfilename);
         (void)saves_request(&save->saves, SAVES_AUTOMATIC); /* The stage shows its end. */
         host_redis_save_turn(save);
         return false;

@@ -17,6 +17,7 @@
 #include "node/replication/discovery/slot_share.h"
 #include "node/runtime/context.h"
 #include "node/runtime/reply_scan.h"
+#include "node/sharding/global/global.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/transactions/scripting/cmd_script.h"
 #include "node/transactions/scripting/eval_script.h"
@@ -217,7 +218,7 @@ NOINLINE bool router_scripts_share(struct router *router, struct session *sessio
         share_text(client, call, &(struct sharing){0});
     } else if (call->command->kind == COMMAND_EXEC) {
         share_queued(client);
-    } else {
+    } else if (client->pin.node != 0 || !global_is_transaction(router->core, call)) {
         share_nested(client, call);
     }
     return client->scripts.ticket == 0 || is_done(client);

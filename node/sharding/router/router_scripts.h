@@ -15,7 +15,7 @@ struct router_scripts_wait {
 };
 
 /* Returns false while the scripts of @call are being stored in the shards: that of an EVAL, those within KV.ONCE or
- * KV.TXN, or those that an EXEC loads unless it becomes a TXN_EXEC_GLOBAL. */
+ * KV.TXN, or those that an EXEC loads. Shard 0 copies those of a global_is_transaction() itself. */
 bool router_scripts_share(struct router *router, struct session *session, const struct call *call);
 /* Returns false while shard 0 is told of the flushes that precede an FT.CREATE (node/commands/index_flushes.h). */
 bool router_scripts_gather_flushes(struct router *router, struct session *session);
