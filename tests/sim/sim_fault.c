@@ -294,8 +294,8 @@ static void choose_file(struct sim *sim, const struct sim_disk *disk, bool newes
     buf_close(&names);
 }
 
-/* True if the last group of @file has a sector of zeros, as an ownership record may. Its corruption would look like a
- * torn write (docs/internals/data-file.md). */
+/* True if the last group of @file has a sector of zeros, as an ownership record or a sparse string may. Its
+ * corruption would look like a torn write (docs/internals/data-file.md). */
 static bool is_tail_ambiguous(struct slice file)
 {
     for (uint64_t at = data_end(file) / SEGMENT_BLOCK_SIZE * SEGMENT_BLOCK_SIZE; at > 0;
@@ -323,6 +323,18 @@ static bool costs_the_quorum(const struct sim *sim, const struct sim_node *node,
            !sim_member_has_spares(sim, node->id);
 }
 
+/* The file is found by its @rotten contents, because a start renames those of a committed snapshot. */
+static void restore_bit(struct sim_disk *disk, struct slice rotten, uint64_t bit)
+{
+    struct buf names = {0};
+    sim_disk_names(disk, &names);
+    for (uint64_t at = 0; at < names.size; at += strlen((const char *)names.data + at) + 1) {
+        const char *path = (const char *)names.data + at;
+        if (slice_equal(sim_disk_file(disk, path), rotten)) sim_disk_flip(disk, path, bit);
+    }
+    buf_close(&names);
+}
+
 /* One bit of one file changes while the node is down. It must notice or be unharmed; a node that refuses to start
  * leaves the disk alone. Then the file is repaired, as from a backup, so that the cluster lives on. */
 static void rot_one(struct sim *sim)
@@ -345,7 +357,7 @@ static void rot_one(struct sim *sim)
     const char *path = (const char *)name.data;
     struct slice file = name.size > 0 ? sim_disk_file(&node->disk, path) : (struct slice){0};
     if (file.size > 0 && !costs_the_quorum(sim, node, path) &&
-        !(sim->options.shards && is_tail_ambiguous(sim_disk_plaintext(&node->disk, path, &room)))) {
+        !is_tail_ambiguous(sim_disk_plaintext(&node->disk, path, &room))) {
         /* Near the end of the newest data lies what no durable mark proves yet, near the start the headers. */
         const uint64_t start = sim_disk_plaintext_offset(&node->disk, path);
         const uint64_t end = newest ? start + data_end(sim_disk_plaintext(&node->disk, path, &room))
@@ -370,9 +382,7 @@ static void rot_one(struct sim *sim)
             }
         }
         node->may_refuse = false;
-        if (slice_equal(sim_disk_file(&node->disk, path), buf_slice(&rotten))) {
-            sim_disk_flip(&node->disk, path, bit);
-        }
+        restore_bit(&node->disk, buf_slice(&rotten), bit);
     }
     buf_close(&name);
     buf_close(&rotten);
