@@ -205,7 +205,7 @@ TEST(slot_share, a_restarted_node_lists_no_stand_in_for_a_leader_that_is_up)
         EXPECT_TRUE(sim_start(sim, 1));
         struct sim_session *session = connect_cluster(sim, 1);
         sim_session_send(session, "CLUSTER NODES");
-        EXPECT_TEXT(sim_session_receive(session, sim->nodes[1].config.park_ms / 4), "");
+        EXPECT_TEXT(sim_session_receive(session, sim->nodes[1].config.park_ms * 5 / 8), "");
         sim_net_heal(sim);
         EXPECT_TRUE(begins(sim_session_receive(session, SCENARIO_REPLY_MS), "$"));
         scenario_end(sim);

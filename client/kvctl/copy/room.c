@@ -401,12 +401,11 @@ bool room_check(struct room *room, bool asks)
     }
     /* The estimate is too high if the copy replaces keys that the user may not read. */
     if (room->verdict == ROOM_LACKING && !import->is_forced && !room->target->is_unreadable) {
-        ctl_import_fail(
-            import, CTL_REFUSED, "no_room", "%s, so no key was changed; raise that limit%s",
-            room->why,
-            import->ctl->is_helper
-                ? ""
-                : " or select fewer keys, or give --force if this estimate is too high");
+        ctl_import_fail(import, CTL_REFUSED, "no_room", "%s, so no key was changed; %s", room->why,
+                        import->ctl->is_helper
+                            ? "give the server more memory or disk space, or raise that limit"
+                            : "raise that limit or select fewer keys, or give --force if this "
+                              "estimate is too high");
     } else if (room->verdict != ROOM_FITS) {
         ctl_note(import->ctl, &import->progress, "%s", room->why);
     } else if (room->is_unknown) {

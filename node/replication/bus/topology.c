@@ -35,7 +35,9 @@ void topology_get(const struct core *core, struct topology *topology)
 bool topology_is_incomplete(const struct core *core)
 {
     const struct shard_map *map = topology_map(core);
-    if (map == NULL || core->now_ms - core->started_ms >= core->config->park_ms / 2) return false;
+    /* The request is answered before its own timeout. */
+    const uint64_t wait_ms = core->config->park_ms - core->config->park_ms / 8;
+    if (map == NULL || core->now_ms - core->started_ms >= wait_ms) return false;
     for (uint32_t first = 0; first < SLOT_COUNT; first = shard_map_run_end(map, 0, first) + 1) {
         if (shard_status_leader(core, map->owners[0][first]) == 0) return true;
     }
