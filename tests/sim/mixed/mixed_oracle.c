@@ -241,12 +241,25 @@ static bool may_abort(const struct oracle *oracle, const struct mixed_op *op)
     return MIXED_IS_EXEMPT(oracle->mixed, ANOMALY_ABORT, .op = op, .keys = absent);
 }
 
+/* XREADGROUP with CLAIM builds an index of its group, except in a full shard. The reference is never full. */
+static bool may_skip_claim_index(const struct mixed_op *op)
+{
+    if (!op->causes.has_full_index && !op->causes.has_full_disk) return false;
+    for (uint32_t i = 0; i < op->part_count; i++) {
+        if (mixed_form_is(&op->parts[i], "xreadgroup") &&
+            mixed_has_text(buf_slice(&op->parts[i].args), "CLAIM"))
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the reference has just executed @op without a change. A flush of empty databases is none. */
 static bool is_unchanged(const struct oracle *oracle, const struct mixed_op *op, uint64_t expired,
                          uint32_t effect_count)
 {
     if (!mixed_op_has_check(op, CHECK_FLUSH))
-        return effect_count == 0 || mixed_op_has_check(op, CHECK_UPKEEP);
+        return effect_count == 0 || mixed_op_has_check(op, CHECK_UPKEEP) ||
+               may_skip_claim_index(op);
     EACH_KEY(key, MIXED_ALL_KEYS & ~expired)
     {
         if (find(oracle, key).revision != oracle->revisions[key]) return false;
