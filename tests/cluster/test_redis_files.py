@@ -19,6 +19,7 @@ from redis_mode import NOBODY, Server, UnixClient
 
 NO_SAVE = ("--save", "")
 ONLY_AOF = (*NO_SAVE, "--appendonly", "yes")
+WRITE_AT_ONCE = ("--appendfsync", "no")  # With everysec, a killed Redis loses what has waited for an fsync.
 NO_RESERVE = """
 #define _GNU_SOURCE
 #include <errno.h>
@@ -437,7 +438,8 @@ class Loading(FilesCase):
 class AppendOnly(FilesCase):
     def test_the_file_of_redis_is_replayed(self):
         for release, preamble in zip(RELEASES, ("yes", "no", "yes")):
-            with self.subTest(release), self.redis(release, "--appendonly", "yes", "--aof-use-rdb-preamble", preamble) as redis:
+            flags = ("--appendonly", "yes", *WRITE_AT_ONCE, "--aof-use-rdb-preamble", preamble)
+            with self.subTest(release), self.redis(release, *flags) as redis:
                 fill(redis)
                 redis.call("SET", "in the base", 1, "PX", 1500)
                 redis.call("SAVE")
@@ -509,7 +511,7 @@ class AppendOnly(FilesCase):
 
     def test_renamed_commands_are_replayed(self):
         flags = (*ONLY_AOF, "--rename-command", "FLUSHDB", "erase", "--rename-command", "KEYS", "")
-        with self.redis(None, *flags) as redis:
+        with self.redis(None, *flags, *WRITE_AT_ONCE) as redis:
             for command in ("SET", "erased", 1), ("ERASE",), ("SET", "kept", 1):
                 redis.call(*command)
             redis.kill()
@@ -525,7 +527,7 @@ class AppendOnly(FilesCase):
             self.assertEqual(redis.call("DBSIZE"), 2)
 
     def test_a_stop_fails_if_an_outdated_file_cannot_be_moved(self):
-        with self.redis(None, *ONLY_AOF) as redis:
+        with self.redis(None, *ONLY_AOF, *WRITE_AT_ONCE) as redis:
             redis.call("SET", "old", 1)
             redis.kill()
         self.drop_privileges()
