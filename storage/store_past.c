@@ -656,9 +656,16 @@ static void resolve_begin(struct store_past *past)
     past->state = STORE_PAST_RESOLVE;
 }
 
+static bool is_resolved(const struct store_past *past)
+{
+    /* A change of the expiry applies to the last put before it, which may come later in the current file. */
+    const bool is_within_file = past->scan.next != 0;
+    return past->keys.wanting == 0 && !(is_within_file && past->keys.moves != NULL);
+}
+
 static enum err resolve(struct store_past *past, int64_t *budget)
 {
-    while (past->keys.wanting > 0 && store_scan_has_more(&past->scan)) {
+    while (!is_resolved(past) && store_scan_has_more(&past->scan)) {
         const enum err err = store_scan_file(past->store, &past->scan, budget);
         if (err != OK) return err;
         if (!past->scan.has_missed_file) continue;

@@ -81,7 +81,7 @@ struct store_scan {
     bool has_missed_file; /* A file was removed before the scan had read it. */
     struct buf files; /* The remaining files, as struct store_past_file; the next one is last. */
     uint64_t last_index;
-    uint64_t next; /* The next entry of a file without a hint. */
+    uint64_t next; /* The next entry of a file without a hint. 0 only between files. */
     struct store_records records, piece;
     struct hint_reader reader;
     bool is_open;                     /* The reader has the hint of the next file. */

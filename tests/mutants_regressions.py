@@ -372,4 +372,11 @@ MUTANTS = [
         "} else if (before != NULL && before->state == CONF_CHANGE_GONE) {",
         ["scenarios member.a_name_is_reserved"],
     ),
+    (
+        "past: a change of the expiry gets the first put of a file",
+        "storage/store_past.c",
+        "past->scan.next != 0;",
+        "past->scan.next == UINT64_MAX;",
+        ["test_store_past store_past.a_change_of_the_expiry"],
+    ),
 ]

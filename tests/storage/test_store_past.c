@@ -43,12 +43,11 @@ static void stop(void)
 }
 
 /* One entry that changes one key, and says what it was before. */
-static void change(uint8_t kind)
+static void change_key(uint32_t at, uint8_t kind)
 {
     static uint8_t bytes[3000];
     char name[400];
     struct buf payload = {0};
-    const uint32_t at = (uint32_t)prng_below(&model.prng, KEYS_USED);
     const struct model_key *key = &model.keys[at];
     if (kind != EFFECT_PUT && !key->exists) return;
     model_key_name(at, name);
@@ -72,6 +71,11 @@ static void change(uint8_t kind)
     store_append(model.store, buf_slice(&model.entries[model.last_index]->record));
     buf_close(&payload);
     model_settle(&model);
+}
+
+static void change(uint8_t kind)
+{
+    change_key((uint32_t)prng_below(&model.prng, KEYS_USED), kind);
 }
 
 static void change_some(uint32_t count)
@@ -139,6 +143,7 @@ static void expect_shot(struct store_past *past, const struct shot *shot)
         EXPECT_EQ(info.revision, key->revision);
         EXPECT_EQ(info.expiry_ms, key->expiry_ms);
         if (past->wants_values) EXPECT_TRUE(info.is_inline || info.place.file != 0);
+        if (past->wants_values) EXPECT_EQ(info.value_size, shot->sizes[key - shot->keys]);
         seen++;
     }
     EXPECT_EQ(past->keys.now.log_ms, shot->stamp_ms);
@@ -183,6 +188,24 @@ TEST(store_past, every_revision_that_is_kept_is_told_as_it_was)
         EXPECT_TRUE(kept > 0);
         if (seed % 2 == 0) EXPECT_EQ(kept, shot_count);
         if (seed % 2 == 1) EXPECT_TRUE(kept < shot_count);
+        stop();
+    }
+}
+
+/* The file before that of the change may have several puts of the key, and a slice may end between them. */
+TEST(store_past, a_change_of_the_expiry_gets_the_last_put_before_it)
+{
+    for (uint32_t put_count = 2; put_count < 30; put_count++) {
+        start(put_count, 64 * MIB);
+        space = some_space(0);
+        for (uint32_t i = 0; i < put_count; i++) change_key(0, EFFECT_PUT);
+        for (uint32_t i = 0; i < 20; i++) change_key(1, EFFECT_PUT);
+        change_key(1, EFFECT_DELETE);
+        change_key(0, EFFECT_EXPIRE_AT);
+        shoot();
+        change_key(0, EFFECT_PUT);
+        if (put_count % 2 == 0) model_idle(&model);
+        EXPECT_EQ(look_back(), 1);
         stop();
     }
 }
