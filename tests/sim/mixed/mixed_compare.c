@@ -148,6 +148,13 @@ static bool is_aggregate(const struct resp_node *node)
     return node->kind == RESP_ARRAY || node->kind == RESP_MAP || node->kind == RESP_SET;
 }
 
+/* Lua's numbers are doubles. PFCOUNT of an overwritten header can exceed their precision. */
+static int64_t as_replied(const struct trial *trial, int64_t integer)
+{
+    const double number = (double)integer;
+    return trial->op->wrapper == MIXED_SCRIPT && number < 0x1p63 ? (int64_t)number : integer;
+}
+
 static bool is_same(const struct trial *trial, const struct resp_node *actual,
                     const struct resp_node *expected)
 {
@@ -158,8 +165,8 @@ static bool is_same(const struct trial *trial, const struct resp_node *actual,
         if (actual->kind == RESP_INT && check >= CHECK_TTL && check <= CHECK_DEADLINE_MS) {
             if (!is_same_ttl(trial, actual->integer, expected->integer)) return false;
         } else if (actual->kind == RESP_INT) {
-            if (actual->integer != expected->integer && check != CHECK_NO_INTEGERS &&
-                check != CHECK_GET_ANY)
+            if (actual->integer != as_replied(trial, expected->integer) &&
+                check != CHECK_NO_INTEGERS && check != CHECK_GET_ANY)
                 return false;
         } else if (!is_aggregate(actual) && !slice_equal(actual->text, expected->text)) {
             return false;
