@@ -412,6 +412,7 @@ void peer_up(struct peers *peers, struct peer *peer)
     peer_down(peer);
     peer->link_count++;
     peer->is_dialed = true;
+    peer->hello_change_index = peers->self_change.index;
     handshake_write(peers, peer->identity.node_id, WIRE_HELLO, &peer->out);
 }
 

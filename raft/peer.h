@@ -120,6 +120,7 @@ struct peer {
     bool may_displace; /* An outdated process that sends a WELCOME now gets an offer. */
     bool has_pinged;   /* It has sent a PING since its last HELLO, so is_outdated is current. */
     bool is_outdated;  /* It reports that it was refused, and does not vote. */
+    uint64_t hello_change_index; /* Of the membership change in this node's last HELLO to it. */
     struct peer_offer offer_made, offer_received;
     uint64_t offered_incarnation, offered_start_id; /* The start to which offer_made applies. */
     /* See node/replication/membership/addresses.h. */

@@ -379,4 +379,11 @@ MUTANTS = [
         "past->scan.next == UINT64_MAX;",
         ["test_store_past store_past.a_change_of_the_expiry"],
     ),
+    (
+        "claims: a held node does not announce its new address",
+        "node/replication/claim.c",
+        "peer->hello_change_index < core->peers->self_change.index &&",
+        "peer->hello_change_index == UINT64_MAX &&",
+        ["scenarios member.a_learner_follows_the_move"],
+    ),
 ]

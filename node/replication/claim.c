@@ -156,11 +156,15 @@ bool claim_is_unopposed(const struct core *core, const struct peer *peer)
 }
 
 /* A member welcomes a process that it holds, but does not dial it. */
+static bool is_held_by(const struct core *core, const struct peer *peer)
+{
+    return peer->is_connected && !peering_linked(core, peer->identity.node_id);
+}
+
 static bool is_self_held(const struct core *core)
 {
     for (uint32_t i = 0; i < core->peers->count; i++) {
-        const struct peer *peer = &core->peers->list[i];
-        if (peer->is_connected && !peering_linked(core, peer->identity.node_id)) return true;
+        if (is_held_by(core, &core->peers->list[i])) return true;
     }
     return false;
 }
@@ -187,12 +191,24 @@ static void replace_reused_start(struct core *core)
     }
 }
 
+/* A member that holds this node can learn its newly listed address only from a HELLO. */
+static void repeat_outdated_hellos(struct core *core)
+{
+    if (!claim_is_stalled(core)) return;
+    for (uint32_t i = 0; i < core->peers->count; i++) {
+        const struct peer *peer = &core->peers->list[i];
+        if (peer->hello_change_index < core->peers->self_change.index && is_held_by(core, peer))
+            peering_redial(core, peer->identity.node_id);
+    }
+}
+
 void claim_tick(struct core *core)
 {
     uint64_t *since_ms = &core->peering->undecided_ms;
     if (*since_ms == 0) *since_ms = core->now_ms;
     if (!is_undecided(core)) *since_ms = 0;
     replace_reused_start(core);
+    repeat_outdated_hellos(core);
 }
 
 bool claim_is_stalled(const struct core *core)

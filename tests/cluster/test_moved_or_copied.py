@@ -38,6 +38,22 @@ class Procedures(Case):
         first.kill()
         self.expect(last.start(), b"new")
 
+    def test_a_learner_follows_the_move_of_the_only_voter(self):
+        (voter,) = self.start(Cluster(1, **SMALL))
+        learner = Node("learner", os.path.join(self.cluster.directory, "learner"),
+                       voter.options | {"cluster": None, "join": f"{voter.host}:{voter.client_port}"})
+        self.addCleanup(learner.kill)
+        done = self.cluster.kvctl("member", "add", "--learner", learner.name, f"{learner.host}:{learner.peer_port}")
+        self.assertEqual(0, done.returncode, done.stderr)
+        self.expect(learner.start(), b"old")
+        self.move(voter)
+        wait_log(learner, HELD)
+        self.set_address(voter, voter)
+        write(voter, "new")
+        self.expect(learner, b"new")
+        # Otherwise the learner would have waited until it gave up the held connection.
+        self.assertNotIn(f"{voter.name} does not answer at", learner.log())
+
     def test_two_voters_move_at_once(self):
         first, *others = self.start(Cluster(**SMALL))
         for node in others:

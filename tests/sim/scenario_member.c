@@ -1,6 +1,7 @@
 /* Members come and go while the worst happens: what was acknowledged stays, and who is no member elects nobody. */
 #include "node/metadata/bootstrap/identity.h"
 #include "node/metadata/bootstrap/removal.h"
+#include "node/replication/claim.h"
 #include "node/replication/membership/conf_change.h"
 #include "node/server/core_inner.h"
 #include "raft/guard.h"
@@ -166,6 +167,21 @@ TEST(member, a_joining_node_prefers_the_log_to_an_outdated_option)
     sim_machine_join(sim, 0, 0);
     wish(sim, SIM_DEED_RETURN, 0, SIM_WISH_VOTER);
     settle(sim);
+    scenario_end(sim);
+}
+
+/* No other voter can confirm the move, or report the new address. */
+TEST(member, a_learner_follows_the_move_of_the_only_voter)
+{
+    struct sim *sim = begin(1, 3);
+    add(sim, 1, SIM_WISH_LEARNER);
+    sim_machine_move(sim, 0);
+    sim_run_for(sim, 6000);
+    const struct core *learner = sim->nodes[1].core;
+    EXPECT_TRUE(claim_is_held(learner, &learner->peers->list[0]));
+    wish(sim, SIM_DEED_MOVE, 0, SIM_WISH_VOTER);
+    sim_run_for(sim, 5000);
+    EXPECT_TRUE(learner->peers->list[0].is_connected);
     scenario_end(sim);
 }
 
