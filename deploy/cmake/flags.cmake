@@ -18,7 +18,7 @@ set(first_untested_Clang 20)
 if(PROJECT_IS_TOP_LEVEL AND CMAKE_C_COMPILER_VERSION VERSION_LESS "${first_untested_${CMAKE_C_COMPILER_ID}}")
   target_compile_options(kv_flags INTERFACE -Werror)
 endif()
-if(NOT KV_OPTIMISE STREQUAL 2 AND CMAKE_C_COMPILER_ID STREQUAL GNU)
+if((NOT KV_OPTIMISE STREQUAL 2 OR CMAKE_BUILD_TYPE STREQUAL Debug) AND CMAKE_C_COMPILER_ID STREQUAL GNU)
   # These warnings are false where gcc does not follow the ranges of values.
   target_compile_options(kv_flags INTERFACE -Wno-format-truncation -Wno-format-overflow -Wno-maybe-uninitialized)
 endif()

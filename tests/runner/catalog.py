@@ -13,7 +13,7 @@ PARTS = {
     "tidy": "the rules of docs/internals/conventions.md, generated pages, script syntax, the runner",
     "lint": "clang-tidy, shellcheck, ruff, mypy, go vet and actionlint",
     "analyzer": "clang's static analyzer",
-    "build": "clang compiles everything without warnings",
+    "build": "clang and the preset debug compile everything without warnings",
     "unit": "unit tests and simulator scenarios",
     "sim": "deterministic simulation with fixed seeds, and the planted bugs that they must find",
     "seeds": "the simulator with new random seeds",
@@ -242,6 +242,7 @@ def checks(options: Options) -> Iterator[tuple[str, Step]]:
     # The analyzer follows each function for this many steps. The larger number is clang's default.
     yield "analyzer", spare("analyzer", "clang", *lint, "--analyze", "225000" if options.is_long else "50000")
     yield "build", spare("clang-warnings", "clang fuzz", STEPS, "check_clang_warnings")
+    yield "build", spare("debug-sim", "debug", "build/debug/bin/sim", "--seed", "1")
 
 
 def unit_tests(prefix: str, name: str, labels: str) -> Iterator[Step]:
