@@ -146,11 +146,31 @@ static bool is_same(const struct effect *written, const struct effect *rolled)
            written->expiry_ms == rolled->expiry_ms && is_same_value(written, rolled);
 }
 
-static void take_rolled(struct sim *sim, struct check_large *model, const struct record *record,
+/* The server deletes its own keys regardless of locks, and such a delete is not rolled forward once more. */
+static void skip_redundant_deletes(struct sim_shard *shard, const struct effect *rolled)
+{
+    struct check_large *model = &shard->large;
+    struct effect written;
+    struct prewrite slice_end = model->record;
+    const bool ends_slice = prewrite_is_record(rolled) &&
+                            prewrite_decode(rolled->value, &slice_end);
+    for (uint64_t next = model->record.offset; check_large_next(model, &next, &written);) {
+        if (ends_slice && next > slice_end.offset) return;
+        const struct keydir *keys = shard->past.keys[written.space];
+        if (written.kind != EFFECT_DELETE || !effect_is_internal(&written) ||
+            is_same(&written, rolled) || keys == NULL || keydir_find(keys, written.key) != NULL)
+            return;
+        model->record.offset = next;
+    }
+}
+
+static void take_rolled(struct sim *sim, struct sim_shard *shard, const struct record *record,
                         const struct effect *effect)
 {
+    struct check_large *model = &shard->large;
     struct effect written;
     uint8_t bytes[PREWRITE_RECORD_SIZE];
+    skip_redundant_deletes(shard, effect);
     const bool is_complete = model->record.offset == model->record.size;
     if (!model->is_rolling) {
         fail(sim, record, effect, "rolls forward without a commit record");
@@ -189,7 +209,7 @@ void check_large_effect(struct sim *sim, struct sim_shard *shard, const struct r
     struct check_large *model = &shard->large;
     if (!effect_is_change(effect->kind)) return;
     if ((effect->flags & EFFECT_FLAG_ROLLED) != 0) {
-        take_rolled(sim, model, record, effect);
+        take_rolled(sim, shard, record, effect);
     } else if (prewrite_is_commit(effect)) {
         take_commit(sim, model, record, effect);
     } else if (model->is_rolling && disturbs(model, effect)) {

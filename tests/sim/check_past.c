@@ -97,12 +97,17 @@ static void add_write_set(struct sim_shard *shard, uint64_t position)
     }
 }
 
-/* check_large.h has verified that @effect is the next one of the write set. */
+/* check_large.h has verified that @effect is the next one of the write set, apart from deletes of internal keys. */
 static void note_rolled(struct check_past *past, const struct effect *effect, uint64_t revision)
 {
     struct check_past_change change;
     if (prewrite_is_record(effect)) return;
     CHECK(check_past_change_at(past, past->unrolled, &change));
+    while (!slice_equal(change.effect.key, effect->key) || change.effect.kind != effect->kind) {
+        put_u64(past->changes.data + past->unrolled, change.position);
+        past->unrolled += change.size;
+        CHECK(check_past_change_at(past, past->unrolled, &change));
+    }
     uint8_t *at = past->changes.data + past->unrolled;
     put_u64(at, revision);
     put_u64(at + CHANGE_HEADER_SIZE + PREVIOUS_OFFSET, effect->previous_revision);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/monitoring/doctor.h"
 #include "node/server/core_inner.h"
 #include "raft/guard.h"
 #include "raft/replica.h"
@@ -279,6 +280,20 @@ static void choose(struct sim *sim)
 
 /* ---- commands ------------------------------------------------------------------------------------------------- */
 
+/* This finding outlasts the faults by minutes. */
+static bool has_flapped(const struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        struct core *core = sim->nodes[i].core;
+        for (uint32_t k = 0; core != NULL && k < sim->node_count; k++) {
+            if (findings_find(doctor_unfiltered(core), doctor_code(DOCTOR_FLAPS),
+                              sim->nodes[k].config.name) != NULL)
+                return true;
+        }
+    }
+    return false;
+}
+
 static void put_command(const struct sim *sim, char *line, uint64_t size)
 {
     const struct sim_members *members = &sim->members;
@@ -296,7 +311,8 @@ static void put_command(const struct sim *sim, char *line, uint64_t size)
     case SIM_DEED_REMOVE:
         /* Some removals are thus rejected while a node is down. */
         (void)snprintf(line, size, "KV.MEMBER REMOVE n%u%s\r\n", number,
-                       number % 4 != 0 ? " CONFIRM" : "");
+                       number % 4 != 0 || (members->is_final && has_flapped(sim)) ? " CONFIRM"
+                                                                                  : "");
         return;
     case SIM_DEED_PROMOTE: (void)snprintf(line, size, "KV.MEMBER PROMOTE n%u\r\n", number); return;
     case SIM_DEED_REPLACE: (void)snprintf(line, size, "KV.MEMBER REPLACE n%u\r\n", number); return;
