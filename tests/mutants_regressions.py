@@ -386,4 +386,11 @@ MUTANTS = [
         "peer->hello_change_index == UINT64_MAX &&",
         ["scenarios member.a_learner_follows_the_move"],
     ),
+    (
+        "notices: an attempt that is rolled back asks for another iteration",
+        "node/engine/notices.c",
+        "    if (may_log(shard)) {",
+        "    shard->core->more = true;\n    if (may_log(shard)) {",
+        ["scenarios clock.a_waiting_transaction_does_not_spin"],
+    ),
 ]

@@ -592,6 +592,7 @@ struct eval_mark eval_here(const struct eval *eval)
                               .batch = eval->batch,
                               .wrote = eval->wrote,
                               .outbox_size = shard->outbox.bytes.size,
+                              .unlogged_size = shard->notices.unlogged.size,
                               .expired_count = shard->expired_count,
                               .value_raw_size = shard->value_raw_size,
                               .value_stored_size = shard->value_stored_size,
@@ -649,6 +650,8 @@ NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)
     if (eval->root == mark) eval->root = NULL;
     if (eval->write_set != NULL) return; /* Others may have run since the mark. */
     shard->outbox.bytes.size = mark->outbox_size;
+    if (shard->notices.unlogged.size > mark->unlogged_size)
+        shard->notices.unlogged.size = mark->unlogged_size;
     shard->expired_count = mark->expired_count;
     shard->value_raw_size = mark->value_raw_size;
     shard->value_stored_size = mark->value_stored_size;

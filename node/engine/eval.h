@@ -231,7 +231,7 @@ struct eval_mark {
     struct batches_mark batches;
     uint64_t batch;
     bool wrote;
-    uint64_t outbox_size;
+    uint64_t outbox_size, unlogged_size;
     uint64_t expired_count, value_raw_size, value_stored_size, packed_count;
 };
 struct eval_mark eval_here(const struct eval *eval);

@@ -92,7 +92,6 @@ static bool may_log(const struct shard *shard)
 static void publish(struct shard *shard, struct slice value, uint8_t flags)
 {
     struct notices *notices = &shard->notices;
-    shard->core->more = true;
     if (may_log(shard)) {
         log_notices(shard, KEY, value, flags);
     } else if (notices->unlogged.size < NOTICES_SIZE_MAX) {
@@ -146,6 +145,7 @@ void notices_release(struct write_set *write_set)
 {
     if (write_set->notices.size == 0) return;
     publish(write_set->job->shard, buf_slice(&write_set->notices), 0);
+    write_set->job->shard->core->more = true;
     buf_close(&write_set->notices);
 }
 

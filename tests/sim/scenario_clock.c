@@ -1,4 +1,6 @@
 /* Wall clocks that jump and disagree, and what that does to keys with an expiry. */
+#include "node/engine/notices.h"
+#include "node/runtime/context.h"
 #include "tests/sim/scenario_shard.h"
 
 #define HOUR_MS 3600000
@@ -200,6 +202,24 @@ TEST(clock, f31_a_first_leader_whose_clock_is_ahead_expires_nothing_early)
         EXPECT_TEXT(scenario_call(client, cases[i].check), ":1\r\n");
         scenario_end(sim);
     }
+}
+
+/* Each attempt finds a key missing before it has to wait. */
+TEST(clock, a_waiting_transaction_does_not_spin_on_its_events)
+{
+    struct sim_session *client = restart_with_fast_leader(2);
+    struct sim *sim = client->sim;
+    sim->nodes[0].config.notify_events = CONFIG_EVENT_KEYSPACE | notices_class(EVENT_KEYMISS);
+    EXPECT_TEXT(scenario_call(client, "SETEX other 9 1"), "+OK\r\n");
+    const uint64_t turn_count = sim->nodes[0].core->stats.turns_total;
+    sim_session_send(client, "MULTI\r\nGET missing\r\nSET k 1 PXAT %llu\r\nEXEC",
+                     (unsigned long long)sim_right_ms(sim) + HOUR_MS / 2);
+    sim_run_for(sim, 300);
+    EXPECT_LT(sim->nodes[0].core->stats.turns_total - turn_count, 1000);
+    for (uint32_t i = 0; i < 3; i++) EXPECT_EQ(sim_session_receive(client, 0)[0], '+');
+    EXPECT_TEXT(sim_session_receive(client, 0), "");
+    EXPECT_TEXT(sim_session_receive(client, 1600), "*2\r\n$-1\r\n+OK\r\n");
+    scenario_end(sim);
 }
 
 TEST(clock, an_absolute_expiry_waits_only_briefly_for_a_third_clock)

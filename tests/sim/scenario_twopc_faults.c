@@ -170,6 +170,26 @@ static void leave_in_doubt(struct sim_session *client, const char *line, uint64_
     assert_non_null(sim->twopc.intents);
 }
 
+/* A full shard cannot log `keymiss`. The script begins inline, and runs again as a job. */
+TEST(twopc, a_full_shard_sends_the_events_of_a_restarted_script_once)
+{
+    struct sim *sim = begin(48);
+    struct sim_session *client = scenario_connect(sim, PARTICIPANT);
+    EXPECT_TEXT(scenario_call(client, "CONFIG SET notify-keyspace-events Km"), OK_REPLY);
+    fill_disks(sim, PARTICIPANT, 'p');
+    struct sim_session *listener = scenario_connect(sim,
+                                                    sim_shard_leader(sim, PARTICIPANT)->number);
+    (void)scenario_call(listener, "PSUBSCRIBE *");
+    const uint64_t job_count = leader_of(sim, PARTICIPANT)->jobs.created_count;
+    EXPECT_TEXT(scenario_call(client, "EVAL_RO \"redis.call('get', KEYS[1]) "
+                                      "for i = 1, 20000 do redis.call('ping') end\" 1 {p}missing"),
+                NIL);
+    EXPECT_LT(job_count, leader_of(sim, PARTICIPANT)->jobs.created_count);
+    EXPECT_TRUE(strstr(receive(listener), "keymiss") != NULL);
+    EXPECT_TEXT(sim_session_receive(listener, 500), "");
+    end_with_space(sim, PARTICIPANT);
+}
+
 TEST(twopc, intent_outlasts_an_outage_and_blocks_only_its_keys)
 {
     struct sim *sim = begin(5);
