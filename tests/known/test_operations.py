@@ -3,11 +3,38 @@
 
 import contextlib
 import random
+from pathlib import Path
 
 from known import PATIENCE, Case, ask, expected_failure, happens, harness, info
 
 from bugs import infect, outcome, prepare, read
 from sharding import ShardedCluster
+
+
+class AmbiguousTail(Case):
+    def test_a_corrupt_last_write_is_not_discarded(self):
+        cluster, client = self.single()
+        node = cluster.nodes[0]
+        noise = random.Random(1).randbytes(64)
+        client.call("CONFIG", "SET", "compress-above", 0)
+        client.call("SET", "key", noise + bytes(1100))
+        node.kill()
+        (path,) = [path for path in Path(node.data).rglob("*.log") if noise in path.read_bytes()]
+        data = bytearray(path.read_bytes())
+        at = data.index(noise)
+        end = (at + 1164 + 4095) // 4096 * 4096
+        data[end:] = bytes(len(data) - end)  # The node has crashed before its durable mark.
+        data[at] ^= 1
+        path.write_bytes(data)
+
+        node.log_trouble = str
+        node.start()
+        self.assertTrue(happens(lambda: not node.alive() or "torn tail" in node.log(), PATIENCE))
+        if node.alive():
+            node.wait_serving()
+        is_lost = node.alive() and node.call("EXISTS", "key") == 0
+        with expected_failure("the write is lost"):
+            self.assertFalse(is_lost, "the write is lost")
 
 
 class Crashes(Case):

@@ -295,7 +295,7 @@ static void choose_file(struct sim *sim, const struct sim_disk *disk, bool newes
 }
 
 /* True if the last group of @file has a sector of zeros, as an ownership record or a sparse string may. Its
- * corruption would look like a torn write (docs/internals/data-file.md). */
+ * corruption would look like a torn write (AmbiguousTail in docs/reference/known-issues.md). */
 static bool is_tail_ambiguous(struct slice file)
 {
     for (uint64_t at = data_end(file) / SEGMENT_BLOCK_SIZE * SEGMENT_BLOCK_SIZE; at > 0;
