@@ -278,6 +278,9 @@ class Run:
                     listener.call("PSUBSCRIBE", "__keyevent@*")
                 self.receive(client, listeners)  # A follower may also send the events of earlier writes.
                 self.send([self.command(case.form, number) for number, case in numbered.items()], mode, connections)
+                # A shard applies its part of a transaction after the reply. Only commands on its keys wait for that.
+                reads = [self.command(f"OBJECT REFCOUNT {key}", number) for number in numbered for key in "ab"]
+                self.send([*reads, ["SELECT", "1"], *reads], directly, 1)
                 return [self.by_case(events, numbered) for events in self.receive(client, listeners)]
             finally:
                 for listener in listeners:
