@@ -60,7 +60,7 @@ static const struct manual_family families[] = {
     {"Vector sets", "not supported: use a VECTOR field of a search index, see docs/using/search.md",
      "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim"},
     {"Search tools", "not supported: see docs/reference/search-differences.md",
-     "ft.add ft.config ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain "
+     "ft.add ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain "
      "ft.explaincli ft.get ft.mget ft.profile ft.spellcheck ft.sugadd ft.sugdel "
      "ft.sugget ft.suglen ft.syndump ft.synupdate"},
     {"Debugging", "use INFO or KV.DOCTOR to inspect a node", "debug"},

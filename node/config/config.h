@@ -119,6 +119,7 @@ struct config {
     uint64_t once_retention_ms;
     uint64_t script_time_ms;
     uint64_t search_timeout_ms;
+    uint64_t search_dialect; /* Only initializes the replicated setting. */
     uint64_t script_memory_size;
     uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of memory_size */
     uint64_t memory_limit;            /* The option; 0: auto. */

@@ -205,6 +205,10 @@ const struct row config_rows[] = {
          "memory limit of one script, above which it is aborted without effect; the default is "
          "lower with less than 8 GiB of memory",
          "1mb to 2gb", .min = MIB, .max = 2048ull * MIB),
+    ROW(search_dialect, KIND_COUNT, "search-default-dialect", "1",
+        "dialect of a search without DIALECT; in a cluster, only the first value of the replicated "
+        "setting",
+        "1 or 2", .min = 1, .max = 2),
     LIVE(search_timeout_ms, KIND_MS, "search-timeout", "10000",
          "milliseconds after which a search without TIMEOUT fails; 0: never", "0 to 3600000",
          .max = 3600000),

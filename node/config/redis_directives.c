@@ -31,7 +31,8 @@ static const struct redis_directive directives[] = {
     {DIRECTIVE_OPTION, .names = "aclfile latency-monitor-threshold notify-keyspace-events "
                                 "requirepass slowlog-log-slower-than stream-node-max-entries "
                                 "tls-auth-clients tls-ca-cert-file tls-cert-file tls-key-file "
-                                "tracking-table-max-keys unixsocket unixsocketperm search-timeout"},
+                                "tracking-table-max-keys unixsocket unixsocketperm search-timeout "
+                                "search-default-dialect"},
     {DIRECTIVE_CAPACITY, .names = "databases", .option = "databases"},
     {DIRECTIVE_CAPACITY, .names = "io-threads", .option = "io-threads"},
     {DIRECTIVE_CAPACITY, .names = "maxclients", .option = "max-connections"},

@@ -14,7 +14,7 @@
 #define VERSION_SIZE 8u
 #define SAME_NAME(text) .name = (text), .node_option = (text)
 
-enum { ROW_HNSW, ROW_CLIENT_SCOPE, ROW_EVENTS, ROW_LAYOUT };
+enum { ROW_HNSW, ROW_CLIENT_SCOPE, ROW_EVENTS, ROW_LAYOUT, ROW_DIALECT };
 
 static const struct cluster_option table[] = {
     [ROW_HNSW] = {.name = "hnsw",
@@ -27,6 +27,10 @@ static const struct cluster_option table[] = {
                     .kind = CLUSTER_OPTION_SWITCH,
                     .choices = {"fast", "compact"},
                     .level = WIRE_LEVEL_FINALIZE},
+    [ROW_DIALECT] = {.name = CLUSTER_OPTIONS_DIALECT,
+                     .kind = CLUSTER_OPTION_SWITCH,
+                     .choices = {"1", "2"},
+                     .level = WIRE_LEVEL_FINALIZE},
     {.name = "maxmemory", .kind = CLUSTER_OPTION_MAXMEMORY, .level = WIRE_LEVEL_LARGE},
     {.name = "maxmemory-policy", .kind = CLUSTER_OPTION_POLICY, .level = WIRE_LEVEL_LARGE},
     {.name = "maxclients", .node_option = "max-connections", .unit = 1},
@@ -51,6 +55,7 @@ uint32_t cluster_options_find(struct slice name)
     /* A node option has several spellings, which must all have the same scope. */
     const struct config_option *option = config_option(config_find(name));
     if (option != NULL) name = slice_text(option->name);
+    if (slice_equal_fold(name, CLUSTER_OPTIONS_DIALECT_ALIAS)) return ROW_DIALECT;
     uint32_t at = 0;
     while (at < CLUSTER_OPTIONS_COUNT && !slice_equal_fold(name, table[at].name)) at++;
     return at;
@@ -78,6 +83,14 @@ static const struct keydir_entry *find_applied(const struct shard *shard, uint32
     return shard->store != NULL ? keydir_find(store_keys(shard->store), key_of(at, key)) : NULL;
 }
 
+static bool is_switched(const struct shard *shard, uint32_t at)
+{
+    const struct keydir_entry *entry = find_applied(shard, at);
+    if (entry == NULL) return false;
+    const struct keydir_info info = keydir_info(entry);
+    return !info.is_inline || cluster_options_choice(&table[at], info.inline_value) != 0;
+}
+
 static bool has_other_choice(const struct cluster_options *options, uint32_t at)
 {
     return strcmp(options->values[at].text, table[at].choices[1]) == 0;
@@ -91,9 +104,7 @@ void cluster_options_get(const struct shard *shard, uint32_t database, uint32_t 
     switch (option->kind) {
     case CLUSTER_OPTION_MAXMEMORY: buf_printf(out, "%" PRIu64, budget.size_max); break;
     case CLUSTER_OPTION_POLICY: buf_text(out, budget_policy_name(budget.policy)); break;
-    case CLUSTER_OPTION_SWITCH:
-        buf_text(out, option->choices[find_applied(shard, at) != NULL]);
-        break;
+    case CLUSTER_OPTION_SWITCH: buf_text(out, option->choices[is_switched(shard, at)]); break;
     case CLUSTER_OPTION_SHARED:
         buf_text(out, option->choices[has_other_choice(shard->core->options, at)]);
         break;
@@ -102,12 +113,12 @@ void cluster_options_get(const struct shard *shard, uint32_t database, uint32_t 
 
 bool cluster_options_is_hnsw_approximate(const struct shard *shard)
 {
-    return find_applied(shard, ROW_HNSW) != NULL;
+    return is_switched(shard, ROW_HNSW);
 }
 
 bool cluster_options_is_layout_compact(const struct shard *shard)
 {
-    return find_applied(shard, ROW_LAYOUT) != NULL;
+    return is_switched(shard, ROW_LAYOUT);
 }
 
 void cluster_options_set_layout_compact(struct eval *eval)
@@ -115,6 +126,23 @@ void cluster_options_set_layout_compact(struct eval *eval)
     struct cluster_committed values = cluster_options_applied(eval->shard);
     values.switches |= 1u << ROW_LAYOUT;
     cluster_options_commit(eval, &values);
+}
+
+uint8_t cluster_options_dialect(const struct shard *shard)
+{
+    return is_switched(shard, ROW_DIALECT) ? 2 : 1;
+}
+
+bool cluster_options_has_dialect(const struct shard *shard)
+{
+    return find_applied(shard, ROW_DIALECT) != NULL;
+}
+
+void cluster_options_store_dialect(struct shard *shard, uint64_t dialect)
+{
+    uint8_t key[KEY_SIZE];
+    shard_put_own(shard, key_of(ROW_DIALECT, key),
+                  slice_text(table[ROW_DIALECT].choices[dialect == 2]));
 }
 
 bool cluster_options_is_client_scope_cluster(const struct cluster_options *options)
@@ -148,7 +176,7 @@ struct cluster_committed cluster_options_applied(const struct shard *shard)
     (void)budget_load(shard, &budgets); /* The defaults are valid settings. */
     struct cluster_committed values = {.budget = budgets.scopes[BUDGET_CLUSTER]};
     for (uint32_t at = 0; at < CLUSTER_OPTIONS_COUNT; at++) {
-        if (table[at].kind == CLUSTER_OPTION_SWITCH && find_applied(shard, at) != NULL)
+        if (table[at].kind == CLUSTER_OPTION_SWITCH && is_switched(shard, at))
             values.switches |= 1u << at;
     }
     return values;
@@ -193,8 +221,9 @@ void cluster_options_commit(struct eval *eval, const struct cluster_committed *v
         uint8_t name[KEY_SIZE];
         const struct slice key = key_of(at, name);
         const struct item before = eval_reserved_find(eval, key);
-        if ((values->switches >> at & 1) != 0) {
-            eval_put(eval, key, slice_text(table[at].choices[1]), 0, &before);
+        const uint32_t choice = values->switches >> at & 1;
+        if (choice == 1 || at == ROW_DIALECT) {
+            eval_put(eval, key, slice_text(table[at].choices[choice]), 0, &before);
         } else if (before.exists) {
             eval_delete(eval, key, &before);
         }

@@ -1,7 +1,8 @@
 /* cluster_options.h - the parameters of CONFIG SET that apply to the whole cluster. One table lists them all.
  *
  * A *committed* option decides what the shards do with data, so it changes only through the log. maxmemory and its
- * policy are a budget (node/engine/memory/budget.h). A switch has a global key unless it has its default:
+ * policy are a budget (node/engine/memory/budget.h). A switch has a global key unless it has its default. The
+ * dialect keeps its key even then, so that no node's configuration initializes it again.
  *
  *   RESERVED_PREFIX "option:" name    the value as text
  *
@@ -20,8 +21,10 @@
 #include "storage/base/bytes.h"
 #include "storage/file_saver.h"
 
-#define CLUSTER_OPTIONS_COUNT 13u
+#define CLUSTER_OPTIONS_COUNT 14u
 #define CLUSTER_OPTIONS_TEXT_SIZE 32u
+#define CLUSTER_OPTIONS_DIALECT "search-default-dialect"
+#define CLUSTER_OPTIONS_DIALECT_ALIAS "DEFAULT_DIALECT" /* Its name in FT.CONFIG. */
 #define CLUSTER_OPTIONS_DEFAULT "default" /* Each node follows its own configuration. */
 
 struct config;
@@ -67,9 +70,11 @@ struct cluster_edits {
 /* The state of core 0. Arrays are indexed like the table, and a mask has a bit for each row. */
 struct cluster_options {
     uint32_t unstored; /* The mask of the values that are newer than the applied log. */
-    bool is_resetting; /* Commands wait until initial_budget is applied. */
-    bool is_volatile;  /* Shared options are neither stored nor loaded. */
-    uint64_t batch;    /* The batch in which this leader last stored something. */
+    bool
+        is_resetting; /* Commands wait until initial_budget and the configured dialect are applied. */
+    bool is_seeding;  /* The configured dialect may have to be stored. */
+    bool is_volatile; /* Shared options are neither stored nor loaded. */
+    uint64_t batch;   /* The batch in which this leader last stored something. */
     uint64_t resend_ms;
     uint64_t catch_up_until_ms; /* A committed option may be changing, so INFO waits for the log. */
     struct budget initial_budget;
@@ -93,6 +98,12 @@ bool cluster_options_is_hnsw_approximate(const struct shard *shard);
 /* The option data-layout (node/engine/memory/conversion.h). Finalizing an upgrade from 0.4 sets it. */
 bool cluster_options_is_layout_compact(const struct shard *shard);
 void cluster_options_set_layout_compact(struct eval *eval);
+/* The option search-default-dialect. */
+uint8_t cluster_options_dialect(const struct shard *shard);
+/* False if it has never been stored. */
+bool cluster_options_has_dialect(const struct shard *shard);
+/* Leader only. */
+void cluster_options_store_dialect(struct shard *shard, uint64_t dialect);
 bool cluster_options_is_client_scope_cluster(const struct cluster_options *options);
 
 /* ---- committed options ---- */

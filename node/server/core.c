@@ -498,6 +498,7 @@ static bool serve(struct core *core)
     if (core->fanout->is_busy) core_serve_fanout(core);
     bool has_served = options->unstored != 0 || options->is_resetting;
     if (has_served) global_options_turn(core);
+    if (options->is_seeding) has_served |= global_options_seed(core);
 
     if (core->shard->is_sharded) core_sharding_turn(core);
     wake_waiting(core);
@@ -757,6 +758,7 @@ void core_reset_options(struct core *core, const struct budget *budget)
     struct cluster_options *options = core->options;
     CHECK(core->stats.turns_total == 0);
     options->is_volatile = options->is_resetting = true;
+    options->is_seeding = false;
     options->initial_budget = *budget;
     if (budget->policy == BUDGET_NOEVICTION) options->initial_budget.policy = BUDGET_DEFAULT;
 }

@@ -14,6 +14,7 @@ import command_driver
 # The commands that command_cases.py lacks. Each line has a connection of its own. "?" permits an error reply.
 OTHERS = """ACL SETUSER app on >secret allkeys +@all ; AUTH app secret | ASKING | BGREWRITEAOF | BGSAVE | CLIENT TRACKING ON
     | ?CLUSTER INFO | COMMAND COUNT | CONFIG SET hnsw approximate | CONFIG SET slowlog-max-len 7
+    | ?FT.CONFIG GET DEFAULT_DIALECT | ?FT.CONFIG SET DEFAULT_DIALECT 1
     | ?CONFIG SET data-layout compact | ?DEBUG HELP | ECHO a | ?FAILOVER ABORT | HELLO 2 | INFO | KV.BACKUP CUT
     | KV.BACKUPDONE CLEAR SAVE | KV.BUDGET 9 MAXBYTES 1gb POLICY allkeys-lru | KV.CHECK START | KV.COMPACT | KV.DATABASES
     | KV.CRASHES | KV.CRASHES UNBLOCK

@@ -118,7 +118,7 @@ TEST(cluster_version, queries_and_time_change_nothing)
     EXPECT_TEXT(ask(1, "KV.FINALIZE 9 DRYRUN\r\n"), ":1\r\n");
     expect_error(ask(1, "KV.FINALIZE 10\r\n"), "-ERR the leader can finalize only version 9");
     expect_error(ask(1, "KV.FINALIZE 9 NOW\r\n"), "-ERR syntax");
-    expect_error(ask(1, "CONFIG SET data-layout compact\r\n"), "-ERR data-layout requires");
+    expect_error(ask(1, "CONFIG SET data-layout compact\r\n"), "-ERR data-layout and");
     expect_error(ask(1, "FT.CREATE index SCHEMA\r\n"), "-");
     trio_run(&trio, 5000);
     EXPECT_EQ(store_last_index(shard->store), index);

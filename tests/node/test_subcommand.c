@@ -41,7 +41,7 @@ TEST(subcommand, rows_are_in_order_and_belong_to_commands)
         if (before != NULL) EXPECT_TRUE(subcommand_find(command, slice_text("help")) != NULL);
         EXPECT_TRUE(subcommand_find(command, slice_text("")) == NULL);
     }
-    EXPECT_EQ(containers, 20);
+    EXPECT_EQ(containers, 21);
     EXPECT_TRUE(rows > 80);
 }
 

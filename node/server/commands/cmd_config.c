@@ -144,6 +144,7 @@ void cmd_config_get(struct eval *eval)
     }
     for (uint32_t i = 0; config_option(i) != NULL; i++) {
         struct buf value = {0};
+        if (cluster_options_is_committed(slice_text(config_option(i)->name))) continue;
         get_option(core, config_option(i)->name, &value);
         count += get_text(eval, &pairs, config_option(i)->name, buf_slice(&value));
         buf_close(&value);
@@ -481,5 +482,33 @@ void cmd_config_set(struct eval *eval)
         cmd_config_replicate(eval);
     } else if (is_set) {
         eval_ok(eval);
+    }
+}
+
+/* ---- FT.CONFIG ---------------------------------------------------------------------------------------------- */
+
+void cmd_ft_config_get(struct eval *eval)
+{
+    const bool is_known = slice_equal_fold(eval->args[2], CLUSTER_OPTIONS_DIALECT_ALIAS) ||
+                          slice_equal_fold(eval->args[2], "*");
+    if (is_known && !cmd_config_catch_up(eval)) return;
+    if (eval->protocol == 2) {
+        resp_put_array(eval->out, is_known);
+        if (is_known) resp_put_array(eval->out, 2);
+    } else {
+        resp_put_map(eval->out, is_known, eval->protocol);
+    }
+    if (!is_known) return;
+    resp_put_simple(eval->out, CLUSTER_OPTIONS_DIALECT_ALIAS);
+    resp_put_text(eval->out, cluster_options_dialect(eval->shard) == 2 ? "2" : "1");
+}
+
+void cmd_ft_config_set(struct eval *eval)
+{
+    if (slice_equal_fold(eval->args[2], CLUSTER_OPTIONS_DIALECT_ALIAS)) {
+        cmd_config_set(eval);
+    } else {
+        eval_error(eval, "ERR Invalid option: FT.CONFIG has only DEFAULT_DIALECT. For TIMEOUT, use "
+                         "CONFIG SET search-timeout");
     }
 }

@@ -20,7 +20,8 @@
 
 #define TOO_OLD_TEXT                                                                               \
     "hnsw requires that all members run release 0.5 or later: " CLUSTER_VERSION_ADVICE
-#define UNFINALIZED_TEXT "data-layout requires cluster version 9: " CLUSTER_VERSION_ADVICE
+#define UNFINALIZED_TEXT                                                                           \
+    "data-layout and search-default-dialect require cluster version 9: " CLUSTER_VERSION_ADVICE
 #define START_TIMEOUT_MS 2000u
 #define STORE_TIMEOUT_MS 5000u
 
@@ -87,6 +88,7 @@ static const char *forward_error(const struct eval *eval, struct slice name)
     if (txn_is_open(eval->session) || session_is_proxy(eval->session))
         return "a replicated option cannot change inside a transaction";
     if (leader == NULL || leader->level >= level) return NULL;
+    if (level == WIRE_LEVEL_FINALIZE) return UNFINALIZED_TEXT;
     return level == WIRE_LEVEL_LARGE ? BUDGET_TOO_OLD_TEXT : TOO_OLD_TEXT;
 }
 

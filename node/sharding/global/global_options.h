@@ -46,5 +46,8 @@ void global_options_merge(struct core *core, struct reader *list);
 bool global_options_can_store(struct core *core);
 /* Call before commands run, while cluster_options.unstored or is_resetting is set. */
 void global_options_turn(struct core *core);
+/* The same while cluster_options.is_seeding is set. The configured search-default-dialect replaces the stored one on a
+ * single node. The nodes of a cluster may disagree, so there it is only the first value. True if it has logged that. */
+bool global_options_seed(struct core *core);
 
 #endif

@@ -24,6 +24,9 @@ void global_options_init(struct core *core)
 {
     const struct redis_conf *conf = core->config->redis;
     option_edits_read(core->config, &core->options->configured);
+    core->options->is_seeding =
+        core->shard->id == 0 &&
+        core->config->is_given[config_find(slice_text(CLUSTER_OPTIONS_DIALECT))];
     if (conf != NULL) buf_append(&core->options->reported, conf->values.data, conf->values.size);
 }
 
@@ -195,17 +198,51 @@ static bool may_store(struct core *core)
            !replica_nospace(shard->replica);
 }
 
-static void reset_budget(struct core *core)
+/* False if the cluster version is too low. */
+static bool store_dialect(struct core *core)
+{
+    if (!cluster_version_use(core->shard, WIRE_LEVEL_FINALIZE)) return false;
+    cluster_options_store_dialect(core->shard, core->config->search_dialect);
+    core->options->batch = core->shard->batches.open->number;
+    return true;
+}
+
+static bool has_configured_dialect(const struct core *core)
+{
+    return cluster_options_dialect(core->shard) == core->config->search_dialect;
+}
+
+NOINLINE bool global_options_seed(struct core *core)
+{
+    const bool is_stored = cluster_options_has_dialect(core->shard);
+    const char *advice = "change it with CONFIG SET";
+    if (!is_stored || peers_others(core->peers) == 0) {
+        if (!may_store(core)) return false;
+        if ((!is_stored || !has_configured_dialect(core)) && store_dialect(core)) return true;
+        advice = CLUSTER_VERSION_ADVICE ", and change it with CONFIG SET";
+    }
+    core->options->is_seeding = false;
+    if (!has_configured_dialect(core))
+        logger_write(core, CONFIG_WARN, "options_refused",
+                     CLUSTER_OPTIONS_DIALECT " stays %u for the whole cluster, unlike the "
+                                             "configured value: %s",
+                     cluster_options_dialect(core->shard), advice);
+    return false;
+}
+
+static void reset_committed(struct core *core)
 {
     struct cluster_options *options = core->options;
     struct shard *shard = core->shard;
     if (peers_others(core->peers) > 0 || replica_nospace(shard->replica)) {
-        logger_write(core, CONFIG_WARN, "options_refused",
-                     "maxmemory and maxmemory-policy keep their stored values, because the disk is "
-                     "full or the node has peers: change them with CONFIG SET");
+        logger_write(
+            core, CONFIG_WARN, "options_refused",
+            "maxmemory, maxmemory-policy and search-default-dialect keep their stored "
+            "values, because the disk is full or the node has peers: change them with CONFIG SET");
         options->is_resetting = false;
     }
     if (!options->is_resetting || !may_store(core)) return;
+    if (!has_configured_dialect(core) && store_dialect(core)) return;
 
     options->is_resetting = !budget_equal(cluster_options_applied(shard).budget,
                                           options->initial_budget) &&
@@ -219,7 +256,7 @@ static void reset_budget(struct core *core)
 NOINLINE void global_options_turn(struct core *core)
 {
     struct cluster_options *options = core->options;
-    if (options->is_resetting) reset_budget(core);
+    if (options->is_resetting) reset_committed(core);
     global_options_load(core);
     if (options->unstored == 0) return;
 
