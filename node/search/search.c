@@ -16,8 +16,9 @@ bool search_parse(struct search *search, const struct slice *args, uint32_t coun
     enum search_command command = SEARCH_COMMANDS - 1;
     while (command != SEARCH_FT_SEARCH && !slice_equal_fold(args[0], search_command_names[command]))
         command--;
-    return search_request_parse(&search->context, search->definition, command, args + 2, count - 2,
-                                &search->request, search->error);
+    if (search->rules.dialect == 0) search->rules = search_rules_of(search->eval->shard);
+    return search_request_parse(&search->context, search->definition, search->rules, command,
+                                args + 2, count - 2, &search->request, search->error);
 }
 
 /* ---- visibility ------------------------------------------------------------------------------ */

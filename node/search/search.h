@@ -22,6 +22,8 @@ struct search {
     struct document_context context;
     struct slice key; /* Of the definition. */
     struct slice definition;
+    struct search_rules
+        rules; /* Unless a coordinator has sent them, search_parse() takes this shard's. */
     /* Empty unless a coordinator of release 0.4 has sent the name of a restricted user instead of its rules. */
     struct slice legacy_user;
     uint32_t place; /* Of the client's command, for user_has_command(). */

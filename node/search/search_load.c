@@ -20,6 +20,7 @@ struct source {
     const struct search_row *row;
     struct collection *hash;
     struct slice text;
+    bool has_read_null; /* The last path that had a match gave JSON's null, which is no cell. */
 };
 
 static struct collection *hash_of(struct source *source)
@@ -88,6 +89,7 @@ static struct cell read_key(struct source *source, const struct search_column *c
         task_fail(source->search->eval,
                   "TOOBIG a path of RETURN or LOAD has too many matches: use a narrower path");
     if (matches.count == 0) return cell_none();
+    source->has_read_null = document_kind_of(matches.values[0]) == DOCUMENT_NULL;
     return cell_of_json(source->search, column,
                         column->is_first_scalar ? first_scalar(context, matches)
                                                 : matches.values[0]);
@@ -258,11 +260,18 @@ static void put_column(struct source *source, const struct search_column *column
     const bool is_typed = search->request.aggregate != NULL && !search->request.has_legacy_rows;
     char room[CELL_TEXT_SIZE];
     if (is_typed && column->source != SEARCH_FROM_VALUE) return;
+    source->has_read_null = false;
     const struct cell cell = read_column(source, column);
     if (is_typed) {
         cell_encode(&search->context, &cell, out);
     } else if (cell.kind != CELL_NONE) {
         put_pair(search->eval, out, column->name, cell_as_text(&cell, room));
+    } else if (column->fallback == SEARCH_FALLBACK_KEY) {
+        put_pair(search->eval, out, column->name, source->row->key);
+    } else if (column->fallback == SEARCH_FALLBACK_NULL && source->has_read_null) {
+        task_work(search->eval, column->name.size / 512);
+        buf_sized(out, column->name);
+        buf_u32(out, SEARCH_ROWS_NULL);
     }
 }
 

@@ -18,7 +18,7 @@ uint64_t search_page_missing(const struct search_rows *rows)
 
 static void put_row(const struct search_rows *rows, struct search_row row, struct buf *out)
 {
-    if (rows->request->is_sorted)
+    if (rows->request->is_sorted && !rows->request->with_sort_keys)
         row.sort = cell_none(); /* It may be large, and has done its job. */
     buf_u8(out, row.shard);
     search_rows_put_row(rows, &row, out);

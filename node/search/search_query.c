@@ -232,6 +232,7 @@ static bool set_weight(struct search_parser *parser, struct slice value)
         return search_syntax_error(parser, "a weight that is not negative");
     for (uint32_t at = first; at < count; at++) search_node_at(parser, at)->weight *= weight;
     document_charge(parser->context, (count - first) / 64);
+    search_score_tags(parser);
     return true;
 }
 

@@ -74,6 +74,7 @@ struct search_node {
     const float *vector;
     double radius;
     bool yields_distance;
+    bool is_scored_tag; /* A leaf of tags under ~ or $weight. Other tags only filter. */
     /* Its subtree has only unquoted stop words, which the parser drops next to other operands. */
     bool is_noise;
     /* Operators are binary, but proximity concerns all operands of `a b c` at once. */
@@ -102,6 +103,7 @@ struct search_query_options {
     struct arguments parameters; /* Names and values. */
     struct arguments fields;     /* INFIELDS; none: all text fields. */
     uint64_t dialect;
+    bool is_legacy; /* See search_rules.h. */
     struct slice scorer;
     const char *language; /* NULL: that of the index. */
     bool is_verbatim, keeps_stop_words;

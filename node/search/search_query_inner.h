@@ -72,6 +72,8 @@ static inline struct search_node *search_last_node(const struct search_parser *p
 bool search_add_leaf(struct search_parser *parser, struct search_node node);
 /* Applies the operator @kind to the last one or two subtrees. */
 bool search_add_operator(struct search_parser *parser, enum search_node_kind kind);
+/* Makes the tags of the last subtree add to the score. */
+void search_score_tags(struct search_parser *parser);
 /* Adds parser.scratch to parser.terms. */
 void search_keep_term(const struct search_parser *parser);
 /* Makes a leaf of the terms from the byte offset @begin of parser.terms on, and removes them. */

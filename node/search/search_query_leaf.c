@@ -143,17 +143,28 @@ static void add_word(const struct search_parser *parser, struct slice word)
     }
 }
 
-/* Splits @token as a document's text is split. A parameter is one word. */
-static void split(const struct search_parser *parser, const struct search_token *token)
+/* As in Redis, ASCII punctuation is part of the word in a parameter, a wildcard and a quoted pattern. They can thus
+ * find what a document has escaped. */
+static bool next_word(const struct search_parser *parser, const struct search_token *token,
+                      struct slice *text, struct slice *word)
+{
+    const bool splits_ascii = token->kind == SEARCH_TOKEN_WORD ||
+                              (token->kind == SEARCH_TOKEN_QUOTED && !is_pattern(token));
+    return (splits_ascii ? words_next : words_next_unicode)(parser->context, text, word);
+}
+
+/* Splits @token as a document's text is split, unless it @is_one_word. */
+static void split(const struct search_parser *parser, const struct search_token *token,
+                  bool is_one_word)
 {
     struct slice text = token->text;
     parser->words->size = parser->stop_words->size = 0;
-    if (token->kind == SEARCH_TOKEN_PARAMETER) {
+    if (is_one_word) {
         add_word(parser, normalize_word(parser, token, text));
     } else if (text.size == 0) {
         buf_append(parser->words, &text, sizeof text);
     } else {
-        for (struct slice word; words_next(parser->context, &text, &word);)
+        for (struct slice word; next_word(parser, token, &text, &word);)
             add_word(parser, normalize_word(parser, token, word));
     }
 }
@@ -173,10 +184,10 @@ static void add_stem(const struct search_parser *parser, struct leaf *leaf)
 
 /* A word or a phrase. */
 static bool add_words(struct search_parser *parser, const struct search_token *token,
-                      const struct search_fields *fields)
+                      bool is_one_word, const struct search_fields *fields)
 {
     struct leaf leaf = {.node.kind = SEARCH_PHRASE};
-    split(parser, token);
+    split(parser, token, is_one_word);
     if (parser->stop_words->size > 0)
         leaf.node.stop_words = arena_copy(parser->context->arena, buf_slice(parser->stop_words));
 
@@ -193,11 +204,25 @@ static bool add_words(struct search_parser *parser, const struct search_token *t
     return add_in_fields(parser, &leaf, fields);
 }
 
+static bool add_fuzzy(struct search_parser *parser, const struct search_token *token,
+                      const struct search_fields *fields)
+{
+    struct pattern_fuzzy *fuzzy = arena_alloc(parser->context->arena, sizeof *fuzzy);
+    if (!pattern_fuzzy_init(fuzzy, normalize_word(parser, token, token->text), token->distance))
+        return search_unsupported(parser, "a fuzzy word of more than 128 characters");
+    const struct leaf leaf = {.node = {.kind = SEARCH_FUZZY, .fuzzy = fuzzy},
+                              .text = slice_text("")};
+    return add_in_fields(parser, &leaf, fields);
+}
+
+/* A parameter, a pattern and a fuzzy word count as one word here. */
 static bool add_token(struct search_parser *parser, const struct search_token *token,
                       const struct search_fields *fields)
 {
     struct leaf leaf;
-    if (!is_pattern(token)) return add_words(parser, token, fields);
+    if (token->distance > 0) return add_fuzzy(parser, token, fields);
+    if (!is_pattern(token))
+        return add_words(parser, token, token->kind == SEARCH_TOKEN_PARAMETER, fields);
     return make_pattern(parser, token, normalize_word(parser, token, token->text), &leaf) &&
            add_in_fields(parser, &leaf, fields);
 }
@@ -221,32 +246,96 @@ static bool add_open_compound(struct search_parser *parser, const struct search_
     return true;
 }
 
-/* After the first %. */
-static bool parse_fuzzy(struct search_parser *parser, const struct search_fields *fields)
+/* ---- text with punctuation outside ASCII ----------------------------------------------------- */
+
+/* True if add_token() would look for one word where a document with the same text has other words. */
+static bool needs_splitting(const struct search_parser *parser, const struct search_token *token)
 {
-    struct search_token token;
-    uint32_t distance = 1;
-    while (distance < PATTERN_DISTANCE_MAX && search_accept(parser, "%")) distance++;
-    if (!search_read_text(parser, SEARCH_MODE_TEXT, "a word within one to three %", &token))
+    struct slice rest = token->text;
+    struct slice word;
+    return !parser->options->is_legacy &&
+           (token->kind == SEARCH_TOKEN_PARAMETER || token->distance > 0 || is_pattern(token)) &&
+           words_next_unicode(parser->context, &rest, &word) && word.size < token->text.size;
+}
+
+/* One word of a pattern or a fuzzy word. It is not stemmed. No pattern finds a stop word, so that is an alternative. */
+static bool add_part(struct search_parser *parser, const struct search_token *part,
+                     const struct search_fields *fields)
+{
+    const bool is_exact = part->distance == 0 && !is_pattern(part);
+    if (!is_exact && !add_token(parser, part, fields)) return false;
+    split(parser, part, true);
+    if (!is_exact && word_count(parser) > 0) return true;
+
+    struct leaf leaf = {.node.kind = SEARCH_TERMS};
+    if (word_count(parser) > 0) {
+        leaf.text = word_at(parser, 0);
+    } else {
+        leaf.node.kind = SEARCH_STOP_WORDS;
+        leaf.node.stop_words = arena_copy(parser->context->arena, buf_slice(parser->stop_words));
+    }
+    return add_in_fields(parser, &leaf, fields) &&
+           (is_exact || search_add_operator(parser, SEARCH_OR));
+}
+
+/* The words of a pattern or a fuzzy word, one directly after the other. A * next to punctuation has no effect. */
+static bool add_parts(struct search_parser *parser, const struct search_token *token,
+                      const struct search_fields *fields)
+{
+    struct slice rest = token->text;
+    struct search_token part = *token;
+    uint32_t count = 0;
+    while (next_word(parser, token, &rest, &part.text)) {
+        part.is_open_start = token->is_open_start && part.text.data == token->text.data;
+        part.is_open_end = token->is_open_end && rest.size == 0;
+        if (!add_part(parser, &part, fields)) return false;
+        if (count++ == 0) continue;
+        if (!search_add_operator(parser, SEARCH_AND)) return false;
+        search_last_node(parser)->proximity = (struct search_proximity){.has_slop = true,
+                                                                        .is_in_order = true};
+    }
+    /* A compound of nothing but punctuation has no words. */
+    return count > 0 || search_add_leaf(parser, (struct search_node){.kind = SEARCH_TERMS});
+}
+
+/* The whole text is an alternative, because a document may have escaped its punctuation. */
+static bool add_split(struct search_parser *parser, const struct search_token *token,
+                      const struct search_fields *fields)
+{
+    const bool is_phrase = token->distance == 0 && !is_pattern(token);
+    if (!add_token(parser, token, fields) ||
+        !(is_phrase ? add_words(parser, token, false, fields) : add_parts(parser, token, fields)) ||
+        !search_add_operator(parser, SEARCH_OR))
         return false;
-    if (is_pattern(&token)) return search_unsupported(parser, "a * in a fuzzy word");
+    search_last_node(parser)->is_closed = true;
+    return true;
+}
+
+/* ---- operands -------------------------------------------------------------------------------- */
+
+/* After the first %. */
+static bool read_fuzzy(struct search_parser *parser, struct search_token *token)
+{
+    uint8_t distance = 1;
+    while (distance < PATTERN_DISTANCE_MAX && search_accept(parser, "%")) distance++;
+    if (!search_read_text(parser, SEARCH_MODE_TEXT, "a word within one to three %", token))
+        return false;
+    if (is_pattern(token)) return search_unsupported(parser, "a * in a fuzzy word");
     for (uint32_t i = 0; i < distance; i++) {
         if (!search_expect(parser, "%")) return false;
     }
-
-    struct pattern_fuzzy *fuzzy = arena_alloc(parser->context->arena, sizeof *fuzzy);
-    if (!pattern_fuzzy_init(fuzzy, normalize_word(parser, &token, token.text), distance))
-        return search_unsupported(parser, "a fuzzy word of more than 128 characters");
-    const struct leaf leaf = {.node = {.kind = SEARCH_FUZZY, .fuzzy = fuzzy},
-                              .text = slice_text("")};
-    return add_in_fields(parser, &leaf, fields);
+    token->distance = distance;
+    return true;
 }
 
 bool search_parse_text(struct search_parser *parser, const struct search_fields *fields)
 {
     struct search_token token;
-    if (search_accept(parser, "%")) return parse_fuzzy(parser, fields);
-    if (!search_read_text(parser, SEARCH_MODE_TEXT, "a word", &token)) return false;
+    if (!(search_accept(parser, "%")
+              ? read_fuzzy(parser, &token)
+              : search_read_text(parser, SEARCH_MODE_TEXT, "a word", &token)))
+        return false;
+    if (needs_splitting(parser, &token)) return add_split(parser, &token, fields);
     if (token.kind == SEARCH_TOKEN_WORD && search_token_is_open(&token))
         return add_open_compound(parser, &token, fields);
     return add_token(parser, &token, fields);

@@ -52,7 +52,23 @@ bool search_add_operator(struct search_parser *parser, enum search_node_kind kin
         left->is_merged = left->kind == kind && !left->is_closed;
         right->is_merged = right->kind == kind && !right->is_closed;
     }
+    if (kind == SEARCH_OPTIONAL) search_score_tags(parser);
     return add_node(parser, node);
+}
+
+void search_score_tags(struct search_parser *parser)
+{
+    const uint32_t count = search_node_count(parser);
+    const uint32_t first = search_last_node(parser)->first;
+    if (parser->options->is_legacy) return;
+    for (uint32_t at = first; at < count; at++) {
+        struct search_node *node = search_node_at(parser, at);
+        /* The leaf that matches nothing has neither terms nor a field. */
+        node->is_scored_tag = node->kind < SEARCH_ALL && node->term_count > 0 &&
+                              parser->schema->fields[node->field].kind == SCHEMA_TAG;
+        parser->query->has_text |= node->is_scored_tag;
+    }
+    document_charge(parser->context, (count - first) / 64);
 }
 
 void search_keep_term(const struct search_parser *parser)

@@ -31,7 +31,8 @@ struct search_token {
     struct slice text;               /* Without quotes, stars, @ and $, but with its backslashes. */
     uint64_t begin, end;             /* Of the whole token. */
     bool is_open_start, is_open_end; /* It has a * there. */
-    uint8_t quote; /* The quote around it, even if that is only punctuation; or 0. */
+    uint8_t quote;    /* The quote around it, even if that is only punctuation; or 0. */
+    uint8_t distance; /* The parser sets this for a fuzzy word. */
 };
 
 struct search_tokenizer {

@@ -1,4 +1,6 @@
 /* search_reply.c - the replies of the query commands. See search_result.h. */
+#include <inttypes.h>
+
 #include "node/resp/resp.h"
 #include "node/search/aggregate_groups.h"
 #include "node/search/search_result.h"
@@ -10,11 +12,15 @@ static void put_fields(struct eval *eval, struct slice fields, struct buf *out, 
     for (struct reader reader = reader_of(fields); reader.at != reader.end && !reader.bad;
          count++) {
         (void)reader_sized(&reader);
-        (void)reader_sized(&reader);
+        if (!search_rows_take_null(&reader)) (void)reader_sized(&reader);
     }
     resp_put_map(out, count, protocol);
     struct reader reader = reader_of(fields);
     for (uint64_t i = 0; i < 2 * count; i++) {
+        if (search_rows_take_null(&reader)) {
+            resp_put_null(out, protocol);
+            continue;
+        }
         const struct slice text = reader_sized(&reader);
         task_work(eval, 1 + text.size / 512);
         resp_put_bulk(out, text);
@@ -84,10 +90,20 @@ static void reply_aggregate(const struct search_rows *rows, struct buf *out, int
     }
 }
 
+static void put_sort_key(struct eval *eval, const struct cell *sort, struct buf *out)
+{
+    char room[CELL_TEXT_SIZE];
+    const struct slice text = cell_as_text(sort, room);
+    buf_printf(out, "$%" PRIu64 "\r\n%c", text.size + 1, sort->kind == CELL_NUMBER ? '#' : '$');
+    task_append(eval, out, text);
+    buf_text(out, "\r\n");
+}
+
 static void reply_search(const struct search_rows *rows, struct buf *out, int protocol)
 {
     const struct search_request *request = rows->request;
-    const uint64_t item_count = 1u + request->with_scores + request->has_content;
+    const uint64_t item_count = 1u + request->with_scores + request->with_sort_keys +
+                                request->has_content;
     put_begin(rows->total, rows->count, item_count, out, protocol);
     for (const struct search_row *row = rows->rows; row < rows->rows + rows->count; row++) {
         task_work(rows->eval, 1 + row->key.size / 512);
@@ -97,6 +113,14 @@ static void reply_search(const struct search_rows *rows, struct buf *out, int pr
         if (request->with_scores) {
             put_name(out, "score", protocol);
             score_reply(out, row->score, protocol);
+        }
+        if (request->with_sort_keys) {
+            put_name(out, "sortkey", protocol);
+            if (request->is_sorted && row->sort.kind != CELL_NONE) {
+                put_sort_key(rows->eval, &row->sort, out);
+            } else {
+                resp_put_null(out, protocol);
+            }
         }
         if (!request->has_content) continue;
         put_name(out, "extra_attributes", protocol);

@@ -24,6 +24,7 @@ static bool parse_common(struct request_parser *parser)
         return arguments_count(arguments, "TIMEOUT", INT64_MAX, &parser->request->timeout_ms);
     /* The count is always exact. */
     return arguments_take(arguments, "WITHCOUNT") ||
+           (!parser->query.is_legacy && arguments_take(arguments, "WITHOUTCOUNT")) ||
            arguments_reject(arguments,
                             parser->request->aggregate != NULL ? "FT.AGGREGATE" : "FT.SEARCH");
 }
@@ -36,6 +37,8 @@ static bool parse_search_option(struct request_parser *parser)
         request->has_content = false;
     } else if (arguments_take(arguments, "WITHSCORES")) {
         request->with_scores = true;
+    } else if (!parser->query.is_legacy && arguments_take(arguments, "WITHSORTKEYS")) {
+        request->with_sort_keys = true;
     } else if (arguments_take(arguments, "RETURN")) {
         parser->has_return = true;
         return arguments_list(arguments, "RETURN", RETURN_ARGUMENTS_MAX, &parser->returned);
@@ -115,7 +118,14 @@ static bool add_column(const struct request_parser *parser, struct slice identif
     for (uint32_t i = 0; i < request->column_count; i++) {
         if (slice_equal(request->columns[i].name, name)) return true;
     }
-    return resolve(parser, identifier, name, &request->columns[request->column_count++]);
+    struct search_column *column = &request->columns[request->column_count++];
+    if (!resolve(parser, identifier, name, column)) return false;
+    if (parser->query.is_legacy) return true;
+
+    /* As in Redis, a field that is named __key takes precedence over the key. */
+    const bool is_key = column->field == SCHEMA_NO_FIELD && is(identifier, "__key");
+    column->fallback = is_key ? SEARCH_FALLBACK_KEY : SEARCH_FALLBACK_NULL;
+    return true;
 }
 
 static bool is_indexed(const struct request_parser *parser, const struct search_column *column)
@@ -312,14 +322,17 @@ static bool parse_search_or_aggregate(struct request_parser *parser)
 }
 
 bool search_request_parse(const struct document_context *context, struct slice definition,
-                          enum search_command command, const struct slice *args, uint32_t count,
-                          struct search_request *request, char error[ARGUMENTS_ERROR_SIZE])
+                          struct search_rules rules, enum search_command command,
+                          const struct slice *args, uint32_t count, struct search_request *request,
+                          char error[ARGUMENTS_ERROR_SIZE])
 {
     struct request_parser parser = {.context = context,
                                     .request = request,
                                     .arguments = {.at = args, .left = count, .error = error},
                                     .query = search_query_default_options(context),
                                     .returned = {.error = error}};
+    parser.query.dialect = rules.dialect;
+    parser.query.is_legacy = rules.is_legacy;
     *request = (struct search_request){.context = context,
                                        .command = command,
                                        .timeout_ms = SEARCH_DEFAULT_TIMEOUT,

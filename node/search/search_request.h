@@ -5,6 +5,7 @@
 #include "node/search/aggregate.h"
 #include "node/search/search_cursor.h"
 #include "node/search/search_query.h"
+#include "node/search/search_rules.h"
 
 #define SEARCH_DEFAULT_TIMEOUT UINT64_MAX
 
@@ -26,10 +27,18 @@ enum search_source {
     SEARCH_FROM_TEXT_SCORE, /* Of FT.HYBRID. */
 };
 
+/* What RETURN gives for a column without a value. */
+enum search_fallback {
+    SEARCH_FALLBACK_NONE,
+    SEARCH_FALLBACK_KEY,
+    SEARCH_FALLBACK_NULL, /* If its path has a match. */
+};
+
 /* Something that each row returns, or is sorted by. */
 struct search_column {
     struct slice name;
     enum search_source source;
+    enum search_fallback fallback;
     struct slice identifier;
     const struct jsonpath *path; /* NULL in an index of hashes, or if the identifier is no path. */
     bool is_first_scalar;        /* An array yields its first element, as in the index. */
@@ -52,7 +61,7 @@ struct search_request {
     uint32_t column_count;
     bool loads_all;   /* The whole value follows the columns. */
     bool has_content; /* The reply has fields. */
-    bool with_scores;
+    bool with_scores, with_sort_keys;
     bool needs_scores; /* They are shown or decide the order, and the query has text. */
     bool is_sorted, is_descending;
     struct search_column sort;
@@ -74,8 +83,9 @@ struct search_hybrid {
 /* Parses the @count arguments that follow the name of the index with the stored @definition. @request borrows from
  * both, from the arena and from @context. False: @error has the reply. */
 bool search_request_parse(const struct document_context *context, struct slice definition,
-                          enum search_command command, const struct slice *args, uint32_t count,
-                          struct search_request *request, char error[ARGUMENTS_ERROR_SIZE]);
+                          struct search_rules rules, enum search_command command,
+                          const struct slice *args, uint32_t count, struct search_request *request,
+                          char error[ARGUMENTS_ERROR_SIZE]);
 /* Makes an FT.SEARCH or FT.AGGREGATE exchange rows as release 0.4 does: each has its fields, as text, and the
  * coordinator runs the whole pipeline. */
 void search_request_use_legacy_rows(struct search_request *request, bool is_coordinator);

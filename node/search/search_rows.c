@@ -117,6 +117,14 @@ struct search_row search_rows_read_row(const struct search_rows *rows, uint64_t 
     return row;
 }
 
+bool search_rows_take_null(struct reader *fields)
+{
+    struct reader rest = *fields;
+    if (reader_u32(&rest) != SEARCH_ROWS_NULL || rest.bad) return false;
+    *fields = rest;
+    return true;
+}
+
 void search_rows_encode(const struct search_rows *rows, struct buf *out)
 {
     buf_u64(out, rows->total);

@@ -6,6 +6,7 @@
  *   rows     u64 total   row...
  *   row      sized key   double score   double distance   sort cell (cell_codec.h)   sized fields   u8 has_fields
  *   fields   in a pipeline, a cell for each column that is read from the key; then sized names and values
+ *   null     u32 SEARCH_ROWS_NULL in place of a sized value, only for RETURN
  *
  * In release 0.4, a row lacks its last byte, and all its fields are names and values. */
 #ifndef KV_SEARCH_SEARCH_ROWS_H
@@ -15,6 +16,7 @@
 #include "node/search/search_request.h"
 
 #define SEARCH_ROWS_MALFORMED_TEXT "ERR another shard has sent a malformed search result"
+#define SEARCH_ROWS_NULL UINT32_MAX
 
 struct search_row {
     struct slice key;
@@ -57,6 +59,8 @@ void search_rows_put_row(const struct search_rows *rows, const struct search_row
                          struct buf *out);
 struct search_row search_rows_read_row(const struct search_rows *rows, uint64_t shard,
                                        struct reader *reader);
+/* Consumes the next value of a row's @fields if it is null. */
+bool search_rows_take_null(struct reader *fields);
 void search_rows_encode(const struct search_rows *rows, struct buf *out);
 /* Adds the rows of @shard, and borrows from @bytes. False if they are malformed. */
 bool search_rows_merge(struct search_rows *rows, uint64_t shard, struct slice bytes);

@@ -38,14 +38,15 @@ static uint64_t unicode_separator_size(struct slice text)
     return is_separator ? (uint64_t)size : 0;
 }
 
-bool words_next(const struct document_context *context, struct slice *text, struct slice *word)
+static inline bool next_word(const struct document_context *context, bool splits_ascii,
+                             struct slice *text, struct slice *word)
 {
     uint64_t begin = 0;
     uint64_t at = 0;
     bool is_escaped = false;
     for (uint64_t step = 1; at < text->size; step++) {
         const uint8_t byte = text->data[at];
-        const uint64_t separator_size = byte < 0x80 ? words_is_separator(byte)
+        const uint64_t separator_size = byte < 0x80 ? splits_ascii && words_is_separator(byte)
                                                     : unicode_separator_size(slice_of(
                                                           text->data + at, text->size - at));
         if (step % STEP_SIZE == 0) document_charge(context, STEP_UNITS);
@@ -62,6 +63,17 @@ bool words_next(const struct document_context *context, struct slice *text, stru
     *word = slice_of(text->data + begin, at - begin);
     *text = slice_of(text->data + at, text->size - at);
     return true;
+}
+
+bool words_next(const struct document_context *context, struct slice *text, struct slice *word)
+{
+    return next_word(context, true, text, word);
+}
+
+bool words_next_unicode(const struct document_context *context, struct slice *text,
+                        struct slice *word)
+{
+    return next_word(context, false, text, word);
 }
 
 int words_compare(const void *a, const void *b)

@@ -9,6 +9,9 @@ bool words_is_separator(uint8_t byte);
 /* Consumes the next @word of @text, which Unicode's white space and punctuation also end. It keeps its backslashes,
  * which make the following character part of it. False at the end. */
 bool words_next(const struct document_context *context, struct slice *text, struct slice *word);
+/* The same, but only separators outside ASCII end the word. */
+bool words_next_unicode(const struct document_context *context, struct slice *text,
+                        struct slice *word);
 /* Compares two slices, for qsort() and bsearch(). */
 int words_compare(const void *a, const void *b);
 /* Returns @text without white space at either end. */

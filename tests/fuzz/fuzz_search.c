@@ -1,6 +1,6 @@
 /* fuzz_search.c - arbitrary arguments of FT.CREATE, FT.SEARCH and FT.AGGREGATE, one on each line after a byte that
- * picks the command, or with '1' a search of an index of version 1. A filter that is accepted must be well-formed
- * postfix, and a schema must take any value. */
+ * picks the command, with '1' a search of an index of version 1, or with '5' one by the rules of release 0.5. A filter
+ * that is accepted must be well-formed postfix, and a schema must take any value. */
 #include "node/search/aggregate_inner.h"
 #include "node/search/extract.h"
 #include "node/search/search_request.h"
@@ -128,7 +128,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                                      slice_text(DEFINITION))
                                             : define(&arena, SCHEMA_VERSION_2,
                                                      slice_text(DEFINITION "\n$.p\nAS\np\nGEO"));
-        is_valid = search_request_parse(&context, definition, data[0] == 'a', args,
+        const struct search_rules rules = {.dialect = 1, .is_legacy = data[0] == '5'};
+        is_valid = search_request_parse(&context, definition, rules, data[0] == 'a', args,
                                         split(lines, args), &request, error);
         if (is_valid) check_filter(&request.query, last_line(lines));
         if (is_valid && request.aggregate != NULL) check_expressions(request.aggregate);

@@ -71,7 +71,7 @@ void cmd_search_shard_read(struct eval *eval)
     struct buf *result = task_buf(eval);
     const uint8_t step = eval->args[1].size == 1 ? eval->args[1].data[0] : 0;
     const bool is_query = cmd_search_has_query(step);
-    if (eval->write_set == NULL || eval->args[2].size != sizeof(uint64_t) ||
+    if (eval->write_set == NULL || eval->args[2].size < sizeof(uint64_t) ||
         (is_query && eval->count < SEARCH_SHARD_COMMAND_AT + 3))
         task_fail(eval, "ERR syntax error");
     if (!search_open(&search, eval, eval->selected, eval->args[SEARCH_SHARD_COMMAND_AT + 1]) ||
@@ -79,6 +79,9 @@ void cmd_search_shard_read(struct eval *eval)
         resp_put_null(eval->out, eval->protocol);
         return;
     }
+    struct slice rules = slice_of(eval->args[2].data + sizeof(uint64_t),
+                                  eval->args[2].size - sizeof(uint64_t));
+    search.rules = search_rules_take(&rules);
     const struct user *user = eval->session->user;
     if (user != NULL && user->is_unrestricted) search.legacy_user = eval->args[3];
     if (is_query) {

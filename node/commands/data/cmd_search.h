@@ -3,9 +3,10 @@
  *   SEARCH_SHARD_READ  step  definition  user  statistics  the client's command...
  *   SEARCH_SHARD_DELETE  name
  *
- * The step is one byte, and the definition the u64 hash of the coordinator's. The user is the name of a
- * restricted user, for release 0.4; later ones get its rules with OPERATION_BEGIN. The reply is a bulk string, or null
- * if this shard does not have that definition yet. */
+ * The step is one byte, and the definition the u64 hash of the coordinator's. In a step with a query, the coordinator's
+ * rules (node/search/search_rules.h) follow that hash. The user is the name of a restricted user, for release 0.4;
+ * later ones get its ACL rules with OPERATION_BEGIN. The reply is a bulk string, or null if this shard does not have
+ * that definition yet. */
 #ifndef KV_COMMANDS_DATA_CMD_SEARCH_H
 #define KV_COMMANDS_DATA_CMD_SEARCH_H
 

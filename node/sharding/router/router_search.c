@@ -330,7 +330,7 @@ static void save_page(const struct search_result *result, uint64_t shards,
     search_page_save(&result->rows, &page->rows);
     ROUTER_EACH(shard, shards) {
         plan->size = 0;
-        buf_sized(plan, result->search->definition);
+        validated_search_begin_plan(result->search, plan);
         search_page_put_request(&result->rows, shard, plan);
         buf_sized(&page->plans, buf_slice(plan));
     }
@@ -365,7 +365,7 @@ static void merge_rows(struct eval *eval)
     struct search search;
     struct search_result result;
     search_init(&search, eval);
-    search.definition = validated_search_definition(buf_slice(&client->search->plan));
+    validated_search_adopt_plan(&search, buf_slice(&client->search->plan));
     if (!search_parse(&search, eval->args, eval->count)) task_fail(eval, search.error);
 
     search_start_timer(&search);

@@ -26,10 +26,11 @@ static void send_step(struct planner *planner, const struct search *search, uint
     const struct session *session = planner->job->session;
     const bool is_query = cmd_search_has_query((uint8_t)step);
     const uint8_t step_byte = (uint8_t)step;
-    uint8_t hash[sizeof(uint64_t)];
-    put_u64(hash, hash64(search->definition.data, search->definition.size));
+    struct buf *header = task_buf(planner->job);
+    buf_u64(header, hash64(search->definition.data, search->definition.size));
+    if (is_query) search_rules_encode(search->rules, header);
     const struct slice args[SEARCH_SHARD_COMMAND_AT] = {
-        slice_text(SEARCH_SHARD_READ), slice_of(&step_byte, 1), slice_of(hash, sizeof hash),
+        slice_text(SEARCH_SHARD_READ), slice_of(&step_byte, 1), buf_slice(header),
         slice_text(session->user != NULL && session->user->is_unrestricted ? ""
                                                                            : login_name(session)),
         data};

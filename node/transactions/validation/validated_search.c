@@ -42,6 +42,36 @@ bool validated_search_add_plan(struct buf *sum, struct slice plan)
     return true;
 }
 
+/* Consumes the header of @plan, and returns its definition. */
+static struct slice read_header(struct reader *plan, struct search_rules *rules)
+{
+    struct slice header = reader_sized(plan);
+    *rules = search_rules_take(&header);
+    return header;
+}
+
+struct slice validated_search_definition(struct slice plan)
+{
+    struct reader reader = reader_of(plan);
+    struct search_rules rules;
+    return read_header(&reader, &rules);
+}
+
+void validated_search_begin_plan(const struct search *search, struct buf *plan)
+{
+    buf_u32(plan, 0);
+    const uint64_t begin = plan->size;
+    search_rules_encode(search->rules, plan);
+    buf_append(plan, search->definition.data, search->definition.size);
+    put_u32(plan->data + begin - sizeof(uint32_t), (uint32_t)(plan->size - begin));
+}
+
+void validated_search_adopt_plan(struct search *search, struct slice plan)
+{
+    struct reader reader = reader_of(plan);
+    search->definition = read_header(&reader, &search->rules);
+}
+
 /* ---- steps ----------------------------------------------------------------------------------- */
 
 static uint64_t statistics_size(const struct search *search)
@@ -50,8 +80,8 @@ static uint64_t statistics_size(const struct search *search)
     return request->needs_scores ? search_statistics_count(&request->query) * sizeof(uint64_t) : 0;
 }
 
-/* False if there is no such index. */
-static bool open_search(struct search *search, struct eval *eval)
+/* Consumes the header of @plan, unless that is NULL. False if there is no such index, or @plan is for another. */
+static bool open_search(struct search *search, struct eval *eval, struct reader *plan)
 {
     char text[ACCESS_TEXT_SIZE];
     const struct slice *args = eval->args + COMMAND_AT;
@@ -63,6 +93,9 @@ static bool open_search(struct search *search, struct eval *eval)
     if (denial != NULL) task_fail(eval, denial);
 
     const bool exists = search_open(search, eval, eval->selected, args[1]);
+    if (exists && plan != NULL &&
+        !slice_equal(read_header(plan, &search->rules), search->definition))
+        return false;
     if (exists ? !search_parse(search, args, count) : indexer_lacks_definitions(eval->core))
         task_fail(eval, search->error);
     search->place = catalog_index(command, NULL);
@@ -78,19 +111,17 @@ static void put_plan(struct search *search, bool is_for_cut, struct buf *out)
     search_acquire(search);
     indexer_expect_search(search->eval->core, search->index, is_for_cut);
     if (size > 0) search_count(search, statistics);
-    buf_sized(out, search->definition);
+    validated_search_begin_plan(search, out);
     buf_append(out, statistics, size);
 }
 
 /* Returns false after a conflict. Slots must not move meanwhile either: the present ones decide which keys count. */
-static bool put_rows(struct search *search, const struct floor *floor, bool is_at_cut,
-                     struct buf *out)
+static bool put_rows(struct search *search, struct reader plan, const struct floor *floor,
+                     bool is_at_cut, struct buf *out)
 {
     struct eval *eval = search->eval;
     struct search_result result;
-    struct reader plan = reader_of(eval->args[3]);
     const uint64_t size = statistics_size(search);
-    if (!slice_equal(reader_sized(&plan), search->definition)) return false;
     if ((uint64_t)(plan.end - plan.at) != size) task_fail(eval, MALFORMED_TEXT);
     const uint64_t *statistics = memcpy(task_alloc(eval, size), plan.at, size);
 
@@ -107,14 +138,12 @@ static bool put_rows(struct search *search, const struct floor *floor, bool is_a
 }
 
 /* Returns false after a conflict. The keys were selected in their state at the floor. */
-static bool put_fields(struct search *search, const struct floor *floor, bool is_at_cut,
-                       struct buf *out)
+static bool put_fields(struct search *search, struct reader plan, const struct floor *floor,
+                       bool is_at_cut, struct buf *out)
 {
     struct eval *eval = search->eval;
     struct search_rows rows;
-    struct reader plan = reader_of(eval->args[3]);
-    if (!slice_equal(reader_sized(&plan), search->definition) || floor_is_obsolete(eval, floor))
-        return false;
+    if (floor_is_obsolete(eval, floor)) return false;
     const bool has_cut = is_at_cut && search_open_cut(search, floor->revision);
     search_acquire(search);
     search_release(search); /* Only its snapshot is needed. */
@@ -139,11 +168,14 @@ static enum floor_verdict run_step(struct eval *eval, uint8_t step, const struct
     if (eval->job != NULL && !job_reads_snapshot(eval->job)) return FLOOR_DECLINED;
     if (uses_cut) search_require_leader(eval);
 
-    const bool exists = open_search(&search, eval);
-    if (step == VALIDATED_SEARCH_SELECT || step == VALIDATED_SEARCH_SELECT_CUT) {
-        is_unchanged = exists && put_rows(&search, floor, uses_cut, out);
-    } else if (step == VALIDATED_SEARCH_FETCH || step == VALIDATED_SEARCH_FETCH_CUT) {
-        is_unchanged = exists && put_fields(&search, floor, uses_cut, out);
+    const bool selects = step == VALIDATED_SEARCH_SELECT || step == VALIDATED_SEARCH_SELECT_CUT;
+    const bool fetches = step == VALIDATED_SEARCH_FETCH || step == VALIDATED_SEARCH_FETCH_CUT;
+    struct reader plan = reader_of(eval->args[3]);
+    const bool exists = open_search(&search, eval, selects || fetches ? &plan : NULL);
+    if (selects) {
+        is_unchanged = exists && put_rows(&search, plan, floor, uses_cut, out);
+    } else if (fetches) {
+        is_unchanged = exists && put_fields(&search, plan, floor, uses_cut, out);
     } else if (exists) {
         put_plan(&search, uses_cut, out);
     } else {

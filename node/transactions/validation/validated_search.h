@@ -2,16 +2,19 @@
  * replica may execute it, and it takes no locks.
  *
  *   request   VALIDATED_SEARCH_COMMAND   floor (floor.h)   u8 step   plan   the client's command...
- *   plan      sized definition of the index   u64 for each of the statistics (node/search/search_match.h)
+ *   plan      sized header   u64 for each of the statistics (node/search/search_match.h)
+ *   header    rules (node/search/search_rules.h)   definition of the index
  *   body      a string: u64 nanoseconds of work, and then a plan, a result (node/search/search_result.h) or fields
  *
- * The first two steps ignore the floor and the plan, and return this shard's plan. The others get the sum of the plans.
- * For a fetch, a request (node/search/search_page.h) replaces the statistics.
+ * The first two steps ignore the floor and the plan, and return this shard's plan. The others get the sum of the plans,
+ * and follow its rules. For a fetch, a request (node/search/search_page.h) replaces the statistics.
  * A plan without a definition means that there is no such index. */
 #ifndef KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
 #define KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
 
 #include "storage/base/bytes.h"
+
+struct search;
 
 enum validated_search_step {
     VALIDATED_SEARCH_PLAN = 'p',
@@ -29,12 +32,12 @@ enum validated_search_step {
 
 /* False if @body is malformed. @data borrows from it. */
 bool validated_search_decode(struct slice body, uint64_t *work_ns, struct slice *data);
-/* Adds @plan to @sum, which is empty at first. False if it is malformed, or has another definition. */
+/* Adds @plan to @sum, which is empty at first. False if it is malformed, or has another header. */
 bool validated_search_add_plan(struct buf *sum, struct slice plan);
-static inline struct slice validated_search_definition(struct slice plan)
-{
-    struct reader reader = reader_of(plan);
-    return reader_sized(&reader);
-}
+struct slice validated_search_definition(struct slice plan);
+/* Appends the sized header of a parsed @search. */
+void validated_search_begin_plan(const struct search *search, struct buf *plan);
+/* Gives @search the rules and the definition of @plan, from which it then borrows. */
+void validated_search_adopt_plan(struct search *search, struct slice plan);
 
 #endif
