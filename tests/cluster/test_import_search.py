@@ -170,6 +170,9 @@ class Files(MigrationTest):
             self.assertEqual((0, 1), self.migrate(mixed, self.file, "--prune", code=REFUSED)[0])
             self.assertEqual("OK", client.call("FT.DROPINDEX", "i"))
 
+    def test_a_file_lacks_the_default_dialect(self):
+        self.assertIn("does not reveal its default dialect", self.load(search_data(25, saved_films(25)))[1])
+
     def test_omissions_are_named(self):
         counts, messages = self.load(search_data(25, saved_hashes("cars", [("t", 0, TEXT, 0, -1, 0, 1.0)], (1, "auto", 1, "g"))), code=REFUSED)
         self.assertEqual((1, 1), counts)
@@ -231,6 +234,23 @@ class Servers(MigrationTest):
         self.assertIn("+FT._LIST", self.migrate(self.source, url, "--no-follow", code=REFUSED)[1])
         self.answer("INFO modules", "search_number_of_indexes:0\r\n")
         self.migrate(self.source, url, "--no-follow")
+
+    def test_another_default_dialect_fails_the_import(self):
+        def migrate(code):
+            return self.migrate(self.source, url, "--no-follow", code=code)[1]
+
+        url = self.start_redis()
+        self.answer("FT.CONFIG GET DEFAULT_DIALECT", [["DEFAULT_DIALECT", "2"]])
+        self.assertNotIn("dialect", migrate(DONE))
+        self.define(numbers=reported(("n", "NUMERIC")))
+        self.assertEqual(1, migrate(REFUSED).count("CONFIG SET search-default-dialect 2"))
+        self.ours.call("CONFIG", "SET", "search-default-dialect", 2)
+        self.assertNotIn("dialect", migrate(DONE))
+        self.answer("FT.CONFIG GET DEFAULT_DIALECT", {"err": "ERR unknown command"})
+        self.assertIn("does not reveal its default dialect", migrate(DONE))
+        for dialect, advice in ("1", "CONFIG SET search-default-dialect 1"), ("3", "only dialects 1 and 2"):
+            self.answer("CONFIG GET search-default-dialect", ["search-default-dialect", dialect])
+            self.assertIn(advice, migrate(REFUSED))
 
     def test_changes_while_following_arrive_before_the_end(self):
         url = self.start_redis()
@@ -305,6 +325,23 @@ class Clusters(MigrationTest):
             self.assertEqual((3, 0), self.migrate(self.target, self.file, *options)[0])
             self.assert_same_indexes()
             self.theirs.call("FT.ALIASDEL", "stays")
+
+    def test_a_backup_with_another_default_dialect_fails_the_import(self):
+        self.ours.call("CONFIG", "SET", "search-default-dialect", 2)
+        self.report(self.source, "backup", "save", self.file)
+        self.assertIn("CONFIG SET search-default-dialect 2", self.migrate(self.target, self.file, code=REFUSED)[1])
+        self.assert_same_indexes()
+        self.theirs.call("CONFIG", "SET", "search-default-dialect", 2)
+        self.migrate(self.target, self.file)
+
+    def test_a_standby_reports_a_change_of_the_default_dialect(self):
+        archive = self.enterContext(Archive())
+        archive.stream(self.source).wait_for()
+        follower = Background(self, self.target, "import", "--follow", archive.url).wait_for("following changes")
+        self.ours.call("CONFIG", "SET", "search-default-dialect", 2)
+        follower.wait_for("CONFIG SET search-default-dialect 2")
+        self.theirs.call("CONFIG", "SET", "search-default-dialect", 2)
+        follower.finish()
 
     def test_release_0_4_receives_only_its_own_version(self):
         build_release("release-0.4")

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "client/kvctl/backup/dataset_order.h"
+#include "node/engine/cluster_options.h"
 #include "node/types/rdb_function.h"
 #include "storage/format/compress.h"
 #include "storage/format/long_name.h"
@@ -717,6 +718,12 @@ uint64_t dataset_libraries(struct dataset *dataset, struct buf *out)
     return count;
 }
 
+static struct slice dialect_key(void)
+{
+    static const char key[] = RESERVED_PREFIX "option:" CLUSTER_OPTIONS_DIALECT;
+    return slice_of(key, sizeof key - 1);
+}
+
 static void list_definitions(struct dataset *dataset, struct slice prefix, struct buf *out)
 {
     struct dataset_cursor cursor = dataset_keys(dataset, space_database(RESERVED_SPACE), prefix);
@@ -740,8 +747,20 @@ void dataset_aliases(struct dataset *dataset, struct buf *out)
     list_definitions(dataset, slice_of(RESERVED_ALIAS, sizeof RESERVED_ALIAS - 1), out);
 }
 
+uint8_t dataset_dialect(struct dataset *dataset)
+{
+    struct dataset_cursor cursor = dataset_keys(dataset, space_database(RESERVED_SPACE),
+                                                dialect_key());
+    struct dataset_item item;
+    return next_item(&cursor, &item) && slice_equal(item.key, dialect_key()) &&
+                   slice_equal_fold(dataset_value(dataset, &item), "2")
+               ? 2
+               : 1;
+}
+
 bool dataset_is_definition(uint16_t space, struct slice key)
 {
-    return space == RESERVED_SPACE && (dataset_has_prefix(key, library_prefix()) ||
-                                       reserved_is_index(key) || reserved_is_alias(key));
+    return space == RESERVED_SPACE &&
+           (dataset_has_prefix(key, library_prefix()) || reserved_is_index(key) ||
+            reserved_is_alias(key) || slice_equal(key, dialect_key()));
 }

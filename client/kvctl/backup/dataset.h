@@ -170,7 +170,9 @@ uint64_t dataset_libraries(struct dataset *dataset, struct buf *out);
 void dataset_indexes(struct dataset *dataset, struct buf *out);
 /* The same for their aliases. */
 void dataset_aliases(struct dataset *dataset, struct buf *out);
-/* Whether the key defines a function library, a search index or an alias. */
+/* The setting search-default-dialect. */
+uint8_t dataset_dialect(struct dataset *dataset);
+/* Whether the key defines a function library, a search index, an alias or that setting. */
 bool dataset_is_definition(uint16_t space, struct slice key);
 
 #endif

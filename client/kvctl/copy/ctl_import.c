@@ -267,7 +267,8 @@ enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
     buf_close(&import.indexes);
     if (import.exit != CTL_DONE) return import.exit;
     if (!import.is_quiet) report(&import);
-    return import.skipped_count + import.skipped_library_count + import.skipped_index_count > 0
+    return import.skipped_count + import.skipped_library_count + import.skipped_index_count > 0 ||
+                   import.has_other_dialect
                ? CTL_REFUSED
                : CTL_DONE;
 }

@@ -57,6 +57,7 @@ struct ctl_import {
     uint64_t library_count, skipped_library_count; /* in the last copy of the libraries */
     uint64_t index_count;         /* search indexes of the source that the target has received */
     uint64_t skipped_index_count; /* in the last copy of the indexes, including parts of them */
+    bool has_other_dialect;       /* See ctl_import_compare_dialect(). */
     struct buf indexes;           /* those that this run has copied from Redis (index_list.h) */
     bool has_libraries;           /* The ledger of libraries may exist. */
     struct buf reported;          /* hashes of the subjects of ctl_import_is_first_report() */
@@ -147,6 +148,10 @@ bool ctl_import_includes_indexes(struct ctl_import *import);
 /* Creates the indexes in @source, the source's complete list (index_list.h). A different index with the same name is
  * replaced only with --prune, or if this run has copied it. */
 void ctl_import_indexes(struct ctl_import *import, const struct buf *source);
+/* Call with the source's default @dialect if indexes are imported, or with 0 if that is unknown. While the target has
+ * another, queries change their meaning, so the import fails at its end. It never changes the setting, which also
+ * applies to the target's other indexes. */
+void ctl_import_compare_dialect(struct ctl_import *import, uint64_t dialect);
 /* Counts and reports an index, or a part of one, that cannot be imported. */
 void ctl_import_skip_index(struct ctl_import *import, const char *what, const char *why);
 

@@ -324,6 +324,9 @@ static void copy_indexes(struct input *source)
     const struct slice *data = (const void *)source->module_data.data;
     for (uint64_t i = 0; i < source->module_data.size / sizeof *data; i++)
         read_module_data(source->import, rdb_view(source->spool, data[i]), &indexes);
+    /* No RDB file has the setting. */
+    if (indexes.size > 0 && ctl_import_includes_indexes(source->import))
+        ctl_import_compare_dialect(source->import, 0);
     if (!index_aux_read(rdb_input_of(source->spool, slice_of(source->bytes, source->size)),
                         &indexes))
         ctl_import_skip_index(source->import, "search indexes", "their definitions are corrupt");

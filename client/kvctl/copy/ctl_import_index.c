@@ -1,8 +1,11 @@
 /* Imports the search indexes of Redis, which are all in database 0. One failure does not block the others. */
 #include "client/kvctl/copy/ctl_import.h"
 
+#include <inttypes.h>
+
 #include "client/kvctl/copy/guard.h"
 #include "client/kvctl/copy/target_index.h"
+#include "node/engine/cluster_options.h"
 
 void ctl_import_skip_index(struct ctl_import *import, const char *what, const char *why)
 {
@@ -105,14 +108,72 @@ static void check_all(struct ctl_import *import, const struct buf *source,
     guard_announce_definitions(target->guard, FINGERPRINT_INDEXES);
 }
 
+static void note_once(struct ctl_import *import, const char *note)
+{
+    if (ctl_import_is_first_report(import, note))
+        ctl_note(import->ctl, &import->progress, "%s", note);
+}
+
+/* Returns 0 if the user may not read it. A release without the setting has dialect 1. */
+static uint64_t target_dialect(struct target *target)
+{
+    const struct resp_node *reply = target_call_optional(
+        target, ctl_import_state_database(target->import),
+        TARGET_COMMAND("CONFIG", slice_text("GET"), slice_text(CLUSTER_OPTIONS_DIALECT)));
+    if (reply->kind == RESP_ERROR) return 0;
+    return slice_equal_fold(ctl_redis_item(reply, 1)->text, "2") ? 2 : 1;
+}
+
+static void explain_dialect(uint64_t source, uint64_t target, char why[CTL_IMPORT_WHY_SIZE])
+{
+    if (source > 2) {
+        (void)snprintf(why, CTL_IMPORT_WHY_SIZE,
+                       "FlashKV has only dialects 1 and 2; check that the application works after "
+                       "FT.CONFIG SET DEFAULT_DIALECT 2 on the source, run that on the target too, "
+                       "then import again");
+        return;
+    }
+    (void)snprintf(
+        why, CTL_IMPORT_WHY_SIZE,
+        "%s; run this on the target, then import again: CONFIG SET " CLUSTER_OPTIONS_DIALECT
+        " %" PRIu64,
+        target == 0 ? "the target's user needs +config|get to compare it"
+                    : "the target has another, so queries without DIALECT would change "
+                      "their meaning",
+        source);
+}
+
+void ctl_import_compare_dialect(struct ctl_import *import, uint64_t dialect)
+{
+    char what[CTL_IMPORT_TEXT_SIZE];
+    char why[CTL_IMPORT_WHY_SIZE];
+    import->has_other_dialect = false;
+    if (dialect == 0) {
+        note_once(import,
+                  "the source does not reveal its default dialect of searches; if FT.CONFIG "
+                  "GET DEFAULT_DIALECT differs on the target, run FT.CONFIG SET there");
+        return;
+    }
+    const uint64_t on_target = target_dialect(import->target);
+    if (on_target == dialect || !target_is_ok(import->target)) return;
+    if (on_target == 0 && dialect == 1) {
+        note_once(import, "the target refuses CONFIG GET; check that its " CLUSTER_OPTIONS_DIALECT
+                          " is 1, as on the source");
+        return;
+    }
+    import->has_other_dialect = true;
+    (void)snprintf(what, sizeof what, "the default dialect %" PRIu64 " of searches", dialect);
+    explain_dialect(dialect, on_target, why);
+    ctl_import_report_omission(import, what, why);
+}
+
 bool ctl_import_includes_indexes(struct ctl_import *import)
 {
     static const char note[] =
         "not imported with --prefix: the source's search indexes; if the target needs them, "
         "create them with FT.CREATE";
     if (!ctl_import_selects(import, 0)) return false;
-    if (ctl_import_has_prefix(import) && ctl_import_is_first_report(import, note))
-        ctl_note(import->ctl, &import->progress, "%s", note);
+    if (ctl_import_has_prefix(import)) note_once(import, note);
     return !ctl_import_has_prefix(import);
 }
 

@@ -2,6 +2,7 @@
 #include "client/kvctl/copy/ctl_live.h"
 
 #include "client/kvctl/copy/index_list.h"
+#include "node/engine/cluster_options.h"
 
 static const struct resp_node *query(struct ctl_live *live, const char *command, struct slice name)
 {
@@ -81,10 +82,22 @@ static void read_index(struct ctl_live *live, struct slice name, struct buf *lis
     buf_close(&aliases);
 }
 
+/* Redis 8 has deprecated FT.CONFIG, and a managed service may deny either command. Returns 0 if both fail. */
+static uint64_t read_dialect(struct ctl_live *live)
+{
+    int64_t dialect = 0;
+    const struct resp_node *pair = ctl_redis_item(
+        query(live, "FT.CONFIG GET " CLUSTER_OPTIONS_DIALECT_ALIAS, CTL_NO_WORD), 0);
+    if (pair->span != 3) pair = query(live, "CONFIG GET " CLUSTER_OPTIONS_DIALECT, CTL_NO_WORD);
+    return slice_int64(ctl_redis_item(pair, 1)->text, &dialect) && dialect > 0 ? (uint64_t)dialect
+                                                                               : 0;
+}
+
 void ctl_live_copy_indexes(struct ctl_live *live)
 {
     if (!ctl_live_is_healthy(live) || !ctl_import_selects(live->import, 0)) return;
     live->import->skipped_index_count = 0;
+    live->import->has_other_dialect = false;
     ctl_live_select(live, 0);
     const struct resp_node *reply = query(live, "FT._LIST", CTL_NO_WORD);
     if (reply->kind == RESP_ERROR) {
@@ -98,7 +111,11 @@ void ctl_live_copy_indexes(struct ctl_live *live)
     for (uint32_t i = 1; i < reply->span; i++) buf_sized(&names, reply[i].text);
     for (struct reader in = reader_of(buf_slice(&names)); in.at != in.end;)
         read_index(live, reader_sized(&in), &list);
-    if (ctl_live_is_healthy(live)) ctl_import_indexes(live->import, &list);
+    const uint64_t dialect = list.size > 0 ? read_dialect(live) : 0;
+    if (ctl_live_is_healthy(live)) {
+        if (list.size > 0) ctl_import_compare_dialect(live->import, dialect);
+        ctl_import_indexes(live->import, &list);
+    }
     buf_close(&names);
     buf_close(&list);
 }

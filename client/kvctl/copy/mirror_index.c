@@ -203,6 +203,13 @@ static void update_target(struct mirror *mirror, const struct buf *source, bool 
     buf_close(&kept);
 }
 
+static void compare_dialect(struct mirror *mirror)
+{
+    mirror->import->has_other_dialect = false;
+    if (includes_indexes(mirror) && mirror->indexes.size > 0 && mirror_is_ok(mirror))
+        ctl_import_compare_dialect(mirror->import, dataset_dialect(&mirror->shards[0]->dataset));
+}
+
 void mirror_copy_indexes(struct mirror *mirror, bool prunes)
 {
     struct ctl_import *import = mirror->import;
@@ -218,11 +225,14 @@ void mirror_copy_indexes(struct mirror *mirror, bool prunes)
     }
     buf_close(&mirror->indexes);
     mirror->indexes = source;
+    compare_dialect(mirror);
 }
 
 void mirror_verify_indexes(struct mirror *mirror)
 {
     if (includes_indexes(mirror)) target_index_verify(&mirror->target, &mirror->indexes);
+    /* The operator may have followed the advice meanwhile. */
+    if (mirror->import->has_other_dialect) compare_dialect(mirror);
 }
 
 void mirror_assume_indexes(struct mirror *mirror)
