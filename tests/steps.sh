@@ -238,7 +238,7 @@ check_python() {
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         tests/bench/longrun || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
-        --ignore-missing-imports tests/bench/search || status=1
+        --ignore-missing-imports tests/bench/search tests/bench/search_text.py || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/volume tests/bench/*volume*.py || status=1
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \

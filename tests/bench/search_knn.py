@@ -2,12 +2,11 @@
 
 import argparse
 import os
-import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from harness import Client, Cluster, wait_until
-from search_rows import DIMENSIONS, NEIGHBORS, Command, Row, cpu_seconds, execute, paired, per_cpu_second, postgresql, use_libraries
+from harness import Client, Cluster
+from search_rows import DIMENSIONS, NEIGHBORS, Command, Row, await_idle, execute, paired, per_cpu_second, postgresql, use_libraries
 from systems import Failed
 
 UNIT = "queries per CPU second"
@@ -33,15 +32,6 @@ class Searcher(NamedTuple):
 
 def pids_of(cluster: Cluster) -> tuple[int, ...]:
     return tuple(node.process.pid for node in cluster.nodes)
-
-
-def await_idle(cluster: Cluster) -> None:
-    """After a build, the nodes write their checkpoints, which is no cost of a query."""
-    def is_idle() -> bool:
-        begin = cpu_seconds(*pids_of(cluster))
-        time.sleep(1)
-        return cpu_seconds(*pids_of(cluster)) - begin < 0.03
-    wait_until("the nodes are idle", is_idle, 120)
 
 
 def command(query: Any) -> Command:
@@ -76,7 +66,7 @@ def knn_row(options: argparse.Namespace, cluster: Cluster, metric: str, vectors:
                     max(abs(distance - best), abs(distance - distances.get(key, 9))) > 1e-5
                     for (key, distance), best in zip(found.items(), distances.values(), strict=False)):
                 raise Failed(f"{metric}: FlashKV returns {found}, but Faiss {distances}")
-        await_idle(cluster)
+        await_idle(*pids_of(cluster))
         pairs = paired(options, Searcher(lambda query: search(client, query), pids_of(cluster), queries).rate,
                        Searcher(lambda query: flat.search(query[None], NEIGHBORS)[1][0], (os.getpid(),), queries).rate)
         client.call("FT.DROPINDEX", "vectors")
@@ -126,7 +116,7 @@ def approximate_row(options: argparse.Namespace, cluster: Cluster, vectors: Any,
         client.call("FT.CREATE", "vectors", "SCHEMA", "v", "VECTOR", "HNSW", 6, "TYPE", "FLOAT32", "DIM", DIMENSIONS,
                     "DISTANCE_METRIC", "COSINE")
         execute(client, (("HSET", number, "v", vector.tobytes()) for number, vector in enumerate(vectors)))
-        await_idle(cluster)
+        await_idle(*pids_of(cluster))
         ours = Searcher(lambda query: search(client, query), pids_of(cluster), graph.queries)
         recall = ours.recall(truth)
         if recall < RECALL:

@@ -34,10 +34,14 @@ class Row(NamedTuple):
     at_most: float | None = None
 
 
+def use_library(name: str) -> None:
+    sys.path[:0] = glob.glob(os.path.join(clients.prepare(name), "environment", "lib", "*", "site-packages"))
+
+
 def use_libraries() -> None:
     os.environ.update(OMP_NUM_THREADS="1", OPENBLAS_NUM_THREADS="1", LANGSMITH_TRACING="false")
     for name in ("agents", "search-bench"):
-        sys.path[:0] = glob.glob(os.path.join(clients.prepare(name), "environment", "lib", "*", "site-packages"))
+        use_library(name)
 
 
 def paired(options: argparse.Namespace, ours: Measure, baseline: Measure) -> list[tuple[float, float]]:
@@ -74,6 +78,15 @@ def expect_documents(client: Client, index: str, count: int) -> None:
 def cpu_seconds(*pids: int) -> float:
     """The clock ids are those that clock_getcpuclockid(3) computes."""
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def await_idle(*pids: int) -> None:
+    """After a build, the nodes write their checkpoints, which is no cost of a query."""
+    def is_idle() -> bool:
+        begin = cpu_seconds(*pids)
+        time.sleep(1)
+        return cpu_seconds(*pids) - begin < 0.03
+    harness.wait_until("the servers are idle", is_idle, 120)
 
 
 def per_cpu_second(count: int, work: Callable[[], object], *pids: int) -> float:

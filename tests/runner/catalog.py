@@ -340,8 +340,8 @@ def benchmarks() -> Iterator[tuple[str, Step]]:
         "encryption": "secure --at-rest --quick",
         "volume": "volume growth isolation batches hot-set fsync cold --memory 128 --ratio 2 --seconds 1 --peer redis",
         "longrun": "longrun --quick",
-        # Other rows need cgroups, release 0.4, or PostgreSQL, which deploy/deps does not install.
-        "search": "search --quick --rows knn,hnsw,restart,tag,json",
+        # Other rows need cgroups, an earlier release, or PostgreSQL, which deploy/deps does not install.
+        "search": "search --quick --rows knn,hnsw,text,restart,tag,json",
     }.items():
         python = [sys.executable] if name == "search" else []
         yield "bench-smoke", step(Kind.APART, f"{name}-smoke", 900, "release", *python, *f"tests/bench/{words}".split())
