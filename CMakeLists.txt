@@ -71,8 +71,9 @@ list(APPEND core_sources ${PROJECT_BINARY_DIR}/commit.c)
 set_property(SOURCE storage/base/hash.c storage/base/hash_wide.c storage/sector_cipher.c APPEND PROPERTY COMPILE_OPTIONS -O2)
 # XXH3 has a short loop for 129 to 240 bytes.
 set_property(SOURCE storage/base/hash.c APPEND PROPERTY COMPILE_OPTIONS -funroll-loops)
-# Fused multiply-add rounds differently, and all nodes must compute the same distances.
+# Fused multiply-add rounds differently, and all nodes must compute the same distances and scores.
 set_property(SOURCE node/search/vector.c node/search/quantize.c node/search/binary_codes.c node/types/geo.c
+             node/search/search_match_score.c node/search/search_match_test.c node/search/search_match_window.c
              APPEND PROPERTY COMPILE_OPTIONS -O2 -ffp-contract=off)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # It is called only where the CPU has AVX2. Unrolling makes a checksum about 5 % faster.

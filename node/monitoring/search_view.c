@@ -59,8 +59,8 @@ static void measure(const struct indexer_index *index, uint64_t numbers[NUMBERS]
     numbers[FAILURES] = index->contents.failure_count;
     numbers[INDEXED] = search_info_indexed_count(index);
     numbers[EXPECTED] = index->expected_count;
-    numbers[BUILDING] = index->is_building;
-    numbers[STALLED] = index->stall != INDEXER_RUNNING;
+    numbers[BUILDING] = index->is_building || indexer_is_backfilling(index);
+    numbers[STALLED] = index->stall != INDEXER_RUNNING || index->backfill.stall != INDEXER_RUNNING;
 }
 
 /* ---- reports --------------------------------------------------------------------------------- */

@@ -4,11 +4,8 @@
 #include <stddef.h>
 #include <utf8proc.h>
 
-#include "node/config/version.h"
 #include "storage/base/hash.h"
 
-#define VERSION                                                                                    \
-    3u /* For builds without a commit. Raise it with any change of the layout or of extract.c. */
 #define CHECKSUM_SIZE 8u
 #define PREFETCH_COUNT 1024u
 
@@ -16,9 +13,8 @@
 
 uint64_t checkpoint_first_checksum(uint64_t index_id)
 {
-    const uint64_t parts[] = {VERSION, sizeof(struct search_document), sizeof(struct search_value),
-                              hash64(version_commit, strlen(version_commit)),
-                              hash64(utf8proc_version(), strlen(utf8proc_version()))};
+    const char *unicode = utf8proc_unicode_version();
+    const uint64_t parts[] = {CHECKPOINT_VERSION, hash64(unicode, strlen(unicode))};
     return hash64_seeded(parts, sizeof parts, index_id);
 }
 
@@ -55,40 +51,39 @@ static bool is_numbered(const struct checkpoint_stream *stream, const struct sea
     return term_at(stream, term->number) == term;
 }
 
-static void encode_counts(struct checkpoint_stream *stream, const struct search_document *document,
-                          struct buf *out)
+static void encode_counts(struct checkpoint_stream *stream, const struct search_index *index,
+                          const struct search_document *document, struct buf *out)
 {
-    const struct search_occurrence *occurrences = search_occurrences_of(document);
+    const uint32_t *ids = search_occurrences_of(document);
     for (uint32_t i = 0; i < document->occurrence_count; i++) {
-        struct search_term *term = occurrences[i].term;
+        struct search_term *term = ids[i] != SEARCH_GAP ? search_term_at(index, ids[i]) : NULL;
         if (term == NULL || is_numbered(stream, term)) continue;
         buf_append(&stream->terms, &term, sizeof(void *));
         term->number = (uint32_t)(stream->terms.size / sizeof(void *));
         buf_u32(out, 1 + i);
-        buf_u32(out, term->count);
+        buf_u32(out, term->postings.count);
     }
     buf_u32(out, 0);
 }
 
 /* ---- documents ------------------------------------------------------------------------------- */
 
-void checkpoint_encode(struct checkpoint_stream *stream, const struct search_document *document,
-                       struct buf *out)
+void checkpoint_encode(struct checkpoint_stream *stream, const struct search_index *index,
+                       const struct search_document *document, struct buf *out)
 {
-    const struct search_occurrence *occurrences = search_occurrences_of(document);
+    const uint32_t *ids = search_occurrences_of(document);
+    const uint32_t size = search_data_end(document);
     const uint64_t begin = out->size;
-    if (document->occurrences_offset + document->occurrence_count * sizeof(uint32_t) >
-        CHECKPOINT_DOCUMENT_SIZE_MAX)
-        return;
+    if (search_document_size(document) > CHECKPOINT_DOCUMENT_SIZE_MAX) return;
     buf_sized(out, search_document_key(document));
-    buf_sized(out, slice_of(document, document->occurrences_offset));
-    memset(out->data + out->size - document->occurrences_offset +
-               offsetof(struct search_document, entry),
-           0, sizeof(void *));
+    buf_sized(out, slice_of(document, size));
+    memset(out->data + out->size - size + offsetof(struct search_document, entry), 0,
+           sizeof(void *));
 
     for (uint32_t i = 0;
          i < document->occurrence_count && out->size - begin <= CHECKPOINT_DOCUMENT_SIZE_MAX; i++) {
-        const struct search_term *term = occurrences[i].term;
+        const struct search_term *term = ids[i] != SEARCH_GAP ? search_term_at(index, ids[i])
+                                                              : NULL;
         if (term == NULL || is_numbered(stream, term)) {
             buf_u32(out, term != NULL ? term->number : 0);
         } else {
@@ -100,7 +95,7 @@ void checkpoint_encode(struct checkpoint_stream *stream, const struct search_doc
         out->size = begin;
         return;
     }
-    encode_counts(stream, document, out);
+    encode_counts(stream, index, document, out);
 }
 
 static bool are_valid_vectors(struct slice vectors, uint32_t dimensions)
@@ -140,9 +135,9 @@ static bool decode_occurrence(const struct checkpoint_stream *stream, const stru
     reader->at += sizeof number;
     if (number < CHECKPOINT_NEW_TERM) {
         const struct search_term *term = term_at(stream, number);
-        search_draft_add_known(draft, term);
-        if (term == NULL) return number == 0;
-        __builtin_prefetch(term->postings + term->count - 1);
+        search_draft_add_known(draft, term != NULL ? term->id : SEARCH_GAP);
+        if (term == NULL) return number == 0 && schema->fields[field].kind == SCHEMA_TEXT;
+        if (schema->fields[field].kind == SCHEMA_TEXT) draft->head->word_count++;
         return term->bytes[0] == field + 1;
     }
     const uint32_t size = number - CHECKPOINT_NEW_TERM;
@@ -153,6 +148,7 @@ static bool decode_occurrence(const struct checkpoint_stream *stream, const stru
         return false;
     const struct slice bytes = reader_bytes(reader, size);
     if (reader->bad || bytes.data[0] != field + 1) return false;
+    if (schema->fields[field].kind == SCHEMA_TEXT) draft->head->word_count++;
     buf_u16(&draft->terms, (uint16_t)size);
     buf_append(&draft->terms, bytes.data, size);
     return true;
@@ -163,8 +159,10 @@ static NOINLINE void prefetch_terms(const struct checkpoint_stream *stream, stru
 {
     (void)reader_sized(&reader);
     const struct slice head = reader_sized(&reader);
-    if (reader.bad || head.size < sizeof(struct search_document)) return;
-    const uint32_t count = get_u32(head.data + offsetof(struct search_document, occurrence_count));
+    struct search_document document;
+    if (reader.bad || head.size < sizeof document) return;
+    memcpy(&document, head.data, sizeof document);
+    const uint32_t count = document.occurrence_count;
     const uint64_t size = (uint64_t)(reader.end - reader.at);
     for (uint64_t i = 0, at = 0; i < count && i < PREFETCH_COUNT && at + sizeof count <= size;
          i++) {
@@ -189,6 +187,11 @@ bool checkpoint_decode(const struct checkpoint_stream *stream, const struct sche
         !schema_covers(schema, *key))
         return false;
     draft->head = memcpy(buf_reserve(&draft->head_room, head_size), bytes.data, head_size);
+    if (draft->head->data_offset != head_size ||
+        draft->head->occurrence_count > SEARCH_OCCURRENCES_MAX ||
+        draft->head->field_count != schema_declared_count(schema))
+        return false;
+    draft->head->word_count = 0;
     draft->data.size = draft->terms.size = 0;
     buf_append(&draft->data, bytes.data + head_size, bytes.size - head_size);
 
@@ -200,7 +203,8 @@ bool checkpoint_decode(const struct checkpoint_stream *stream, const struct sche
             *value = (struct search_value){0};
             continue;
         }
-        if (value->first != count ||
+        if (value->first != count || value->count > draft->head->occurrence_count - count ||
+            (schema->fields[field].is_score && value->count > 0) ||
             !has_valid_data(&schema->fields[field], value, buf_slice(&draft->data), &end))
             return false;
         for (uint32_t i = 0; i < value->count; i++, count++) {
@@ -214,15 +218,16 @@ void checkpoint_decode_counts(struct checkpoint_stream *stream, struct search_in
                               const struct search_document *document, struct reader *reader,
                               uint64_t room)
 {
+    const uint64_t size_max = index->size + room;
     for (uint32_t position; (position = reader_u32(reader)) != 0;) {
-        struct search_term *term = position <= document->occurrence_count
-                                       ? search_occurrences_of(document)[position - 1].term
-                                       : NULL;
+        const uint32_t id = position <= document->occurrence_count
+                                ? search_occurrences_of(document)[position - 1]
+                                : SEARCH_GAP;
+        struct search_term *term = id != SEARCH_GAP ? search_term_at(index, id) : NULL;
         const uint32_t count = reader_u32(reader);
         buf_append(&stream->terms, &term, sizeof(void *));
-        if (term == NULL || count * sizeof(void *) > room) continue;
-        room -= count * sizeof(void *);
-        search_term_reserve(index, term, count);
+        if (term != NULL && index->size < size_max)
+            postings_reserve(&term->postings, count, &index->size);
     }
     prefetch_terms(stream, *reader);
 }

@@ -10,7 +10,7 @@
 
 #define CHUNK_SIZE_MAX (DISK_UNSYNCED_MAX + 3 * CHECKPOINT_DOCUMENT_SIZE_MAX)
 #define SPLITS_PER_DOCUMENT 8u
-#define CORRUPT_TEXT "the rest is corrupt, or from another build"
+#define CORRUPT_TEXT "the rest is corrupt, or has another format"
 
 static void request(const struct indexer *indexer, struct checkpoint_file *file, uint64_t size)
 {

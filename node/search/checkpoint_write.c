@@ -51,7 +51,7 @@ void checkpoint_close_writer(struct indexer *indexer)
 /* ---- writing --------------------------------------------------------------------------------- */
 
 /* Returns true when the chunk is complete. It lacks documents that have changed since the checkpoint began, so that no
- * key appears twice, and those that removals have moved to an earlier slot. */
+ * key appears twice. */
 static bool fill_chunk(struct checkpoint_writer *writer, uint64_t units)
 {
     const struct search_index *contents = &writer->index->contents;
@@ -61,9 +61,8 @@ static bool fill_chunk(struct checkpoint_writer *writer, uint64_t units)
     for (; writer->slot < contents->slot_count && chunk->size < DISK_UNSYNCED_MAX; writer->slot++) {
         const struct search_slot slot = contents->slots[writer->slot];
         if (units-- == 0 || chunk->size >= end) return false;
-        if (slot.document != NULL && slot.entry != contents->changing &&
-            slot.document->revision <= writer->revision)
-            checkpoint_encode(&writer->file.stream, slot.document, chunk);
+        if (slot.document != NULL && slot.document->revision <= writer->revision)
+            checkpoint_encode(&writer->file.stream, contents, slot.document, chunk);
     }
     return true;
 }
@@ -149,7 +148,8 @@ static void remove_orphan(struct indexer *indexer)
 static bool is_due(const struct indexer_index *index, uint64_t now_ms)
 {
     const struct checkpoint *checkpoint = &index->checkpoint;
-    if (index->is_building || now_ms < checkpoint->next_ms) return false;
+    if (index->is_building || indexer_is_backfilling(index) || now_ms < checkpoint->next_ms)
+        return false;
     return !checkpoint->exists ||
            checkpoint->change_count > index->contents.document_count / CHANGED_SHARE ||
            (checkpoint->change_count > 0 && now_ms >= checkpoint->written_ms + AGE_MS_MAX);

@@ -28,6 +28,9 @@ void extract_begin(struct extract *extract, uint64_t expiry_ms)
                           extract->schema->field_count * sizeof(struct search_value);
     draft->head = memset(buf_reserve(&draft->head_room, size), 0, size);
     draft->head->expiry_ms = expiry_ms;
+    draft->head->data_offset = (uint32_t)size;
+    draft->head->field_count = (uint8_t)(schema_declared_count(extract->schema) -
+                                         extract->omitted_count);
     draft->data.size = draft->terms.size = 0;
     extract->failure = NULL;
 }
@@ -209,15 +212,23 @@ static float *add_vector(struct extract *extract)
 
 /* ---- unchanged fields ------------------------------------------------------------------------ */
 
+static const struct search_value *previous_value(const struct extract *extract, uint32_t number)
+{
+    const struct search_document *previous = extract->previous;
+    return extract->schema->fields[number].is_score
+               ? &previous->values[search_value_count(previous) - 1]
+               : search_value_of(previous, number);
+}
+
 void extract_unchanged_field(struct extract *extract, uint32_t number)
 {
     const struct search_document *previous = extract->previous;
     struct search_draft *draft = extract->draft;
-    if (previous == NULL || !previous->values[number].is_present) return;
-    const struct search_value *old = &previous->values[number];
-    const struct search_occurrence *occurrences = search_occurrences_of(previous) + old->first;
-    const struct slice data = search_data_of(previous, number);
-    const struct slice stop_words = search_stop_words_of(previous, number);
+    if (previous == NULL || !previous_value(extract, number)->is_present) return;
+    const struct search_value *old = previous_value(extract, number);
+    const uint32_t *ids = search_occurrences_of(previous) + old->first;
+    const struct slice data = search_data_of(previous, old);
+    const struct slice stop_words = search_stop_words_of(previous, old);
 
     extract->field = number;
     struct search_value *value = value_of(extract);
@@ -227,8 +238,8 @@ void extract_unchanged_field(struct extract *extract, uint32_t number)
     value->has_stop_words = old->has_stop_words;
     buf_append(&draft->data, data.data, (uint64_t)(stop_words.data - data.data) + stop_words.size);
     for (uint32_t i = 0; i < old->count && extract->failure == NULL; i++) {
-        search_draft_add_known(draft, occurrences[i].term);
-        if (occurrences[i].term != NULL && field_of(extract)->kind == SCHEMA_TEXT)
+        search_draft_add_known(draft, ids[i]);
+        if (ids[i] != SEARCH_GAP && field_of(extract)->kind == SCHEMA_TEXT)
             draft->head->word_count++;
         count_occurrence(extract);
         document_charge(extract->context, i % 32 == 31);
@@ -246,11 +257,13 @@ static void set_source_hash(const struct extract *extract, uint64_t hash)
     buf_u64(data, hash);
 }
 
-static bool has_source_hash(const struct search_document *document, uint32_t field, uint64_t hash)
+static bool had_source_hash(const struct extract *extract, uint64_t hash)
 {
-    const struct search_value *value = &document->values[field];
+    const struct search_document *document = extract->previous;
+    if (document == NULL) return false;
+    const struct search_value *value = previous_value(extract, extract->field);
     if (!value->has_expiry) return value->source_hash == hash;
-    return value->is_present && get_u64(search_data_of(document, field).data - sizeof hash) == hash;
+    return value->is_present && get_u64(search_data_of(document, value).data - sizeof hash) == hash;
 }
 
 /* Copies the current field from the previous document if that had the same @count @sources, and returns true. */
@@ -262,8 +275,7 @@ static bool reuse_field(struct extract *extract, const struct slice *sources, ui
         document_charge(extract->context, sources[i].size / 2048 + (i % 16 == 15));
     }
     set_source_hash(extract, hash);
-    if (extract->previous == NULL || !has_source_hash(extract->previous, extract->field, hash))
-        return false;
+    if (!had_source_hash(extract, hash)) return false;
     extract_unchanged_field(extract, extract->field);
     return true;
 }

@@ -10,6 +10,7 @@ struct extract {
     struct search_draft *draft;
     /* The document that the draft will replace, or NULL. Its unchanged fields are copied. */
     const struct search_document *previous;
+    uint32_t omitted_count; /* The last declared fields, which the caller leaves out. */
     /* Why the key does not fit the schema, and in which field. As in Redis, such a key is not indexed at all. */
     const char *failure;
     uint32_t field;
@@ -18,6 +19,10 @@ struct extract {
 
 /* Empties the draft. */
 void extract_begin(struct extract *extract, uint64_t expiry_ms);
+static inline bool extract_omits(const struct extract *extract, uint32_t number)
+{
+    return number >= extract->draft->head->field_count && !extract->schema->fields[number].is_score;
+}
 /* Adds @value, of a hash, as the field @number. Call in the order of the schema. */
 void extract_hash_field(struct extract *extract, uint32_t number, struct slice value,
                         uint64_t expiry_ms);

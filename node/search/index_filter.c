@@ -30,13 +30,16 @@ static struct property resolve(const struct document_context *context, const str
                              .is_number = field->kind == SCHEMA_NUMERIC};
 }
 
+static bool is_same_property(const struct property *a, const struct property *b)
+{
+    return slice_equal(a->identifier, b->identifier) && a->is_key == b->is_key &&
+           a->is_number == b->is_number;
+}
+
 static uint32_t slot_of(struct index_filter *filter, struct property property)
 {
     for (uint32_t slot = 0; slot < filter->property_count; slot++) {
-        const struct property *known = &filter->properties[slot];
-        if (slice_equal(known->identifier, property.identifier) &&
-            known->is_key == property.is_key && known->is_number == property.is_number)
-            return slot;
+        if (is_same_property(&filter->properties[slot], &property)) return slot;
     }
     filter->properties[filter->property_count] = property;
     return filter->property_count++;
@@ -62,6 +65,18 @@ const struct index_filter *index_filter_parse(const struct document_context *con
         return NULL;
     }
     return filter;
+}
+
+bool index_filter_is_same(const struct index_filter *a, const struct index_filter *b)
+{
+    if (a == NULL || b == NULL) return a == b;
+    for (uint32_t i = 0; i < a->expression.count; i++) {
+        if (a->expression.steps[i].is_property &&
+            !is_same_property(&a->properties[a->expression.steps[i].slot],
+                              &b->properties[b->expression.steps[i].slot]))
+            return false;
+    }
+    return true;
 }
 
 static struct cell load_json(const struct document_context *context,

@@ -16,5 +16,7 @@ const struct index_filter *index_filter_parse(const struct document_context *con
 enum err index_filter_test(const struct document_context *context,
                            const struct index_filter *filter, struct slice key,
                            const struct hash_source *hash, struct slice text);
+/* For two parses of one expression, or NULLs: true if its names stand for the same values. */
+bool index_filter_is_same(const struct index_filter *a, const struct index_filter *b);
 
 #endif

@@ -16,7 +16,6 @@
 #include "storage/store_poll.h"
 
 #define DOCUMENT_UNITS 4u
-#define RETRY_MS 250u
 #define FREE_COUNT 4096u
 #define KEPT_SIZE (256u * KIB) /* Of each buffer, between documents. */
 /* A slice grows by its normal size for so many queued keys, so that the indexer keeps up with the writers. */
@@ -59,6 +58,7 @@ static void end_document(struct indexer *indexer)
     fetch_end(indexer->fetch);
     indexer->fetch = NULL;
     indexer->reading = NULL;
+    indexer->is_backfilling = false;
     indexer_clear_arena(indexer);
     for (uint32_t i = 0; i < sizeof bufs / sizeof bufs[0]; i++) {
         if (bufs[i]->capacity > KEPT_SIZE) buf_close(bufs[i]);
@@ -90,7 +90,7 @@ static uint64_t count_keys(const struct indexer *indexer, const struct indexer_i
 static bool has_all_keys(const struct indexer *indexer, const struct indexer_index *index)
 {
     return index->checkpoint.exists && index->contents.queue_head == NULL &&
-           index->contents.slot_count == count_keys(indexer, index);
+           index->contents.entries.count == count_keys(indexer, index);
 }
 
 /* Queues the next few existing keys. */
@@ -140,15 +140,12 @@ static void reject(struct indexer *indexer, struct indexer_index *index, enum in
     if (index->stall != stall)
         logger_write(indexer->core, CONFIG_WARN, "search_index_stalled",
                      "the search index '%.*s' cannot be updated, and its searches fail: %s",
-                     ARGUMENTS_SHOW(name),
-                     stall == INDEXER_NO_MEMORY
-                         ? "delete keys, drop an index or raise memory-limit"
-                         : "a value cannot be read until its file is repaired");
+                     ARGUMENTS_SHOW(name), indexer_stall_advice(stall));
     index->stall = stall;
     index->is_stalled_when_full = memory_index_size(indexer->core->shard) - index->measured_size +
                                       indexer_counted_size(indexer, index) >=
                                   indexer->core->shard->memory.index_size_max;
-    index->retry_ms = indexer->core->now_ms + RETRY_MS;
+    index->retry_ms = indexer->core->now_ms + INDEXER_RETRY_MS;
     index->rejected_count = 0;
 }
 
@@ -169,14 +166,38 @@ enum update_outcome {
     UPDATE_UNREADABLE,
 };
 
-/* @err is the result of indexer_read(). May pause. */
-static enum update_outcome classify(struct indexer *indexer, const struct indexer_index *index,
-                                    struct slice key, const struct extract *extract, enum err err)
+/* Fills extract.draft. May pause. */
+static enum update_outcome read_entry(struct indexer *indexer, const struct indexer_index *index,
+                                      const struct search_entry *entry, struct extract *extract)
 {
+    const struct slice key = search_key_of(entry);
+    indexer->reading = entry;
+    const enum err err = indexer_read(indexer, index->stored, key, extract);
+    indexer->reading = NULL;
+
     if (err == ERR_NOT_FOUND) return UPDATE_DELETED;
     if (err != OK) return UPDATE_UNREADABLE;
     if (extract->failure != NULL) return UPDATE_INVALID;
     return indexer_draft_fits(indexer, index, key) ? UPDATE_INDEXED : UPDATE_NO_MEMORY;
+}
+
+/* Reads @entry with the fields that its document lacks. False if the backfill has stalled instead. */
+static bool read_new_fields(struct indexer *indexer, struct indexer_index *index,
+                            const struct search_entry *entry, struct extract *extract,
+                            enum update_outcome *outcome)
+{
+    indexer->is_backfilling = true;
+    *outcome = read_entry(indexer, index, entry, extract);
+    indexer->is_backfilling = false;
+    if (*outcome < UPDATE_NO_MEMORY) {
+        index->backfill.stall = INDEXER_RUNNING;
+        return true;
+    }
+    if (*outcome == UPDATE_NO_MEMORY)
+        note_failure(index, search_key_of(entry), extract->previous->field_count, TOO_LARGE_TEXT);
+    indexer_stall_backfill(indexer, index,
+                           *outcome == UPDATE_NO_MEMORY ? INDEXER_NO_MEMORY : INDEXER_UNREADABLE);
+    return false;
 }
 
 /* A stall ends with the last key that it has delayed. */
@@ -209,21 +230,28 @@ static void retry_later(struct indexer *indexer, struct indexer_index *index,
 static void update(struct indexer *indexer, struct indexer_index *index, struct search_entry *entry)
 {
     const struct slice key = search_key_of(entry);
+    const struct schema schema = index->contents.schema; /* FT.ALTER may replace it at any pause. */
     struct extract extract = {.context = &indexer->context,
-                              .schema = &index->contents.schema,
+                              .schema = &schema,
                               .draft = &indexer->draft,
                               .previous = index->contents.slots[entry->slot].document};
+    const uint32_t missing_count = extract.previous != NULL ? schema_declared_count(&schema) -
+                                                                  extract.previous->field_count
+                                                            : 0;
     const bool is_unchanged = indexer_defer_later_changes(indexer->core, index, entry);
+    enum update_outcome outcome = UPDATE_INDEXED;
     indexer_extend_fences(indexer, index);
-    if (is_unchanged) {
-        note_taken(indexer, index);
-        return;
+    if (missing_count == 0 || !indexer_backfill_may_run(indexer, index) ||
+        !read_new_fields(indexer, index, entry, &extract, &outcome)) {
+        if (is_unchanged) {
+            note_taken(indexer, index);
+            return;
+        }
+        extract.omitted_count = missing_count;
+        outcome = read_entry(indexer, index, entry, &extract);
     }
-    indexer->reading = entry;
-    const enum err err = indexer_read(indexer, index->stored, key, &extract);
-    indexer->reading = NULL;
 
-    switch (classify(indexer, index, key, &extract, err)) {
+    switch (outcome) {
     case UPDATE_INDEXED: complete(indexer, index, entry, &indexer->draft, false); break;
     case UPDATE_DELETED: complete(indexer, index, entry, NULL, false); break;
     case UPDATE_INVALID:
@@ -240,8 +268,8 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
 
 static bool is_runnable(const struct indexer *indexer, const struct indexer_index *index)
 {
-    return !indexer_is_current(index) && indexer->core->now_ms >= index->retry_ms &&
-           !checkpoint_load_waits(indexer, index) &&
+    return (!indexer_is_current(index) || indexer_backfill_is_due(indexer, index)) &&
+           indexer->core->now_ms >= index->retry_ms && !checkpoint_load_waits(indexer, index) &&
            !jobs_is_pinned(&indexer->core->shard->jobs, index);
 }
 
@@ -281,6 +309,8 @@ static bool step(struct indexer *indexer)
                    contents->taken_count >= index->awaited_count) {
             index->is_building = false;
             indexer_forget_past(indexer->core, index);
+        } else if (indexer_backfill_is_due(indexer, index)) {
+            indexer_backfill_step(indexer, index);
         } else {
             CHECK(contents->queue_head != NULL);
             indexer_advance(indexer->core, index);
@@ -321,8 +351,15 @@ static void limit_working_memory(struct indexer *indexer)
         return;
     note_failure(index, search_key_of(indexer->reading), 0, TOO_LARGE_TEXT);
     search_index_queue(&index->contents, search_key_of(indexer->reading));
+    const bool is_backfilling = indexer->is_backfilling;
     abandon_document(indexer);
-    reject(indexer, index, INDEXER_NO_MEMORY);
+    if (is_backfilling) {
+        indexer_stall_backfill(indexer, index, INDEXER_NO_MEMORY);
+        /* The key may have changed too, and searches must wait for its second turn. */
+        index->round_revision = 0;
+    } else {
+        reject(indexer, index, INDEXER_NO_MEMORY);
+    }
 }
 
 /* ---- definitions ----------------------------------------------------------------------------- */
@@ -344,6 +381,7 @@ static bool free_some(struct indexer *indexer, struct indexer_index *index, uint
     if (!search_index_free_some(&index->contents, count)) return false;
     list_remove(&index->link);
     checkpoint_end_load(indexer, index);
+    indexer_close_holds(index);
     jobs_discard_keydir(jobs, index->contents.terms);
     arena_close(&index->arena, &jobs->to_free);
     buf_close(&index->next_key);
@@ -372,6 +410,7 @@ static struct indexer_index *add(struct indexer *indexer, struct slice key, stru
     index->arena = (struct arena){.room = (uint8_t *)(index + 1),
                                   .room_size = 8 * definition.size + 2 * KIB};
     list_append(&indexer->indexes, &index->link);
+    list_init(&index->holds);
     index->key = arena_copy(context.arena, key);
     index->definition = arena_copy(context.arena, definition);
     index->stored = databases_stored(shard, schema_key_database(key));
@@ -383,6 +422,7 @@ static struct indexer_index *add(struct indexer *indexer, struct slice key, stru
         return NULL;
     }
     index->scope = indexer_scope(index);
+    index->backfill.built_count = index->backfill.complete_count = schema_declared_count(schema);
     index->expected_count = count_keys(indexer, index);
     if (!store_changes(shard->store)->rebuild.has_caught_up) checkpoint_begin_load(indexer, index);
     return index;
@@ -446,6 +486,18 @@ static enum err read_definition(struct shard *shard, const struct keydir_entry *
     return store_poll_value(shard->store, entry, value);
 }
 
+/* False if @index, which may be NULL, must be replaced. */
+static bool keep(struct indexer *indexer, struct indexer_index *index, struct slice definition)
+{
+    if (index == NULL || index->is_flushed ||
+        index->stored != databases_stored(indexer->core->shard, schema_key_database(index->key)))
+        return false;
+    if (slice_equal(index->definition, definition)) return true;
+    if (!indexer_begin_backfill(indexer, index, definition)) return false;
+    index->id = id_of(indexer->core, index);
+    return true;
+}
+
 static void read_definitions(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
@@ -460,8 +512,7 @@ static void read_definitions(struct indexer *indexer)
         struct slice value;
         if (read_definition(shard, entry, index, &value) != OK) {
             is_complete = false;
-        } else if (index == NULL || index->is_flushed || !slice_equal(index->definition, value) ||
-                   index->stored != databases_stored(shard, schema_key_database(key))) {
+        } else if (!keep(indexer, index, value)) {
             struct indexer_index *added = add(indexer, key, value);
             is_complete &= added != NULL;
             if (added != NULL) set_origin(shard, added, index, keydir_info(entry).revision);
@@ -479,7 +530,7 @@ static void read_definitions(struct indexer *indexer)
         if (keydir_find(store_keys(shard->store), index->key) == NULL) log_drop(indexer, index);
         retire(indexer, index);
     }
-    indexer->definitions_ms = is_complete ? 0 : indexer->core->now_ms + RETRY_MS;
+    indexer->definitions_ms = is_complete ? 0 : indexer->core->now_ms + INDEXER_RETRY_MS;
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -618,7 +669,9 @@ NOINLINE void indexer_turn(struct core *core)
     INDEXER_EACH(index, &indexer->indexes)
     {
         shard->snapshots.index_size += indexer_trim_history(core, index);
-        is_behind |= !indexer_is_current(index) || index->contents.history.count > 0;
+        is_behind |= !indexer_is_current(index) || indexer_is_backfilling(index) ||
+                     index->contents.history.count > 0;
+        core->more |= core->stats.turns_total < index->backfill.resume_turn;
     }
     indexer_account_memory(indexer);
     is_behind |= indexer_fit_vectors(indexer);
@@ -643,6 +696,12 @@ void indexer_tick(struct core *core)
     if (cluster_version_active(core->shard) == WIRE_LEVEL_CHUNKS)
         indexer->counts_all_from = cluster_version_prefers_8(core->shard) ? SCHEMA_VERSION_1
                                                                           : SCHEMA_VERSION_2;
+    const bool counts_as_0_5 = cluster_version_active(core->shard) <= WIRE_LEVEL_CHUNKS;
+    INDEXER_EACH(index, &indexer->indexes)
+    {
+        store_changes(core->shard->store)->is_due |= index->contents.counts_as_0_5 != counts_as_0_5;
+        index->contents.counts_as_0_5 = counts_as_0_5;
+    }
     store_changes(core->shard->store)->is_due |= indexer_fit_vectors(indexer) ||
                                                  indexer->counts_all_from != counted_from;
     store_changes(core->shard->store)->is_due |= indexer->writer.stage != CHECKPOINT_IDLE;

@@ -5,8 +5,8 @@
  * keys (storage/store_changes.h). The indexer reads their values afterwards, on a fiber, one slice per iteration.
  *
  * An index is current when it is built and its queue is empty. It then holds exactly the applied keys that it covers,
- * including expired and foreign ones. A job that has pinned it (job_pin()) keeps it from taking further keys, and
- * alive. An index can also be searched as of any open snapshot that it has passed (indexer_snapshots.c). */
+ * including expired and foreign ones. A job that has locked the database pins it (job_pin()), which keeps it unchanged
+ * and alive. An index can also be searched as of any open snapshot that it has passed (indexer_snapshots.c). */
 #ifndef KV_SEARCH_INDEXER_H
 #define KV_SEARCH_INDEXER_H
 
@@ -17,12 +17,25 @@
 #include "node/engine/read_snapshot.h"
 
 struct core;
+struct job;
 
 /* Why an index is not being updated. The indexer retries. */
 enum indexer_stall { INDEXER_RUNNING, INDEXER_NO_MEMORY, INDEXER_UNREADABLE };
 
 /* What waits until the indexes have followed certain writes. */
 enum indexer_fence_kind { INDEXER_EVICTION, INDEXER_RESERVATION, INDEXER_FENCES };
+
+/* Adds the fields of FT.ALTER to the documents. The counts are of declared fields. */
+struct indexer_backfill {
+    uint32_t built_count;       /* Those with which the index was built. */
+    uint32_t complete_count;    /* Those that all documents have, */
+    uint64_t complete_revision; /* since this revision. */
+    uint32_t next_slot;
+    uint64_t queued_count; /* contents.queued_count after its last step. */
+    enum indexer_stall stall, logged_stall;
+    uint64_t retry_ms;
+    uint64_t resume_turn; /* See indexer_pause_backfill(). */
+};
 
 struct indexer_index {
     struct search_index contents;
@@ -38,7 +51,7 @@ struct indexer_index {
     bool is_building;
     bool is_flushed;     /* Its database was flushed, and it is about to be replaced. */
     bool is_new;         /* It is not known to have been complete before. */
-    bool is_replacement; /* Its complete predecessor had other fields or keys. */
+    bool is_replacement; /* Its complete predecessor had other keys. */
     bool has_yielded;    /* A build with reserved memory has not fitted. */
     /* It existed when the replica had caught up, and has not been built and taken rebuild_count keys since. */
     bool is_rebuilding;
@@ -52,6 +65,8 @@ struct indexer_index {
     uint64_t scan_taken_count;             /* contents.taken_count at the last step of the scan. */
     uint64_t fence_counts[INDEXER_FENCES]; /* contents.queued_count after those writes. */
     struct checkpoint checkpoint;
+    struct indexer_backfill backfill;
+    struct list holds; /* See indexer_hold(). */
     enum indexer_stall stall;
     bool is_stalled_when_full; /* The node was above its limit at the last attempt. */
     uint64_t retry_ms;
@@ -92,6 +107,16 @@ static inline bool indexer_is_current(const struct indexer_index *index)
 {
     return !index->is_building && !index->is_being_changed && index->contents.queue_head == NULL;
 }
+static inline bool indexer_is_backfilling(const struct indexer_index *index)
+{
+    return index->backfill.complete_count < schema_declared_count(&index->contents.schema);
+}
+/* Lets @index become current: its backfill queues no keys in this iteration and the next. */
+void indexer_pause_backfill(struct core *core, struct indexer_index *index);
+/* Keeps the history of @index from @position on, until @job is dropped or pins something else. The job must read a
+ * snapshot, whose memory includes that history. */
+void indexer_hold(struct core *core, struct indexer_index *index, struct job *job,
+                  uint64_t position);
 /* True if writes have priority over the build of @index when memory is short. */
 static inline bool indexer_is_optional(const struct indexer_index *index)
 {

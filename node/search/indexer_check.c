@@ -24,6 +24,9 @@ static void check_progress(const struct indexer *indexer, const struct indexer_i
         CHECK(index->fence_counts[kind] <= contents->queued_count);
     CHECK(index->scan_taken_count <= contents->taken_count);
 
+    /* A search of the new fields would miss the documents that lack them. */
+    if (!indexer_is_backfilling(index)) CHECK(contents->partial_count == 0);
+
     /* Only an update ends a stall, and searches fail until then. */
     if (index->stall != INDEXER_RUNNING) CHECK(!indexer_is_current(index));
 }
@@ -49,10 +52,11 @@ static void check_keys(const struct indexer_index *index, struct store *store)
     const struct search_index *contents = &index->contents;
     const struct keydir *keys = store_keydir(store, space_of_keys(index->stored));
     if (contents->schema.filter.size == 0)
-        CHECK(contents->slot_count == count_covered(index, keys));
+        CHECK(contents->entries.count == count_covered(index, keys));
 
     for (uint32_t i = 0; i < contents->slot_count; i++) {
         const struct search_slot slot = contents->slots[i];
+        if (slot.entry == NULL) continue;
         const struct keydir_entry *entry = keydir_find(keys, search_key_of(slot.entry));
         CHECK(entry != NULL);
 
@@ -84,6 +88,7 @@ static void check_idle(const struct indexer *indexer, const struct store_changes
     uint64_t database_sizes[SPACE_DATABASES] = {0};
     LIST_EACH(const struct indexer_index, index, &indexer->indexes, link) {
         CHECK(indexer_is_current(index));
+        CHECK(!indexer_is_backfilling(index));
         CHECK(index->contents.history.count == 0);
         CHECK(index->stored == databases_stored(shard, schema_key_database(index->key)));
         CHECK(index->measured_size == indexer_counted_size(indexer, index));

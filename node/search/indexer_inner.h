@@ -1,6 +1,7 @@
 /* indexer_inner.h - internals shared by the source files of indexer.h.
  *
  *   indexer.c           definitions, changes and scheduling
+ *   indexer_backfill.c  adds the fields of FT.ALTER
  *   indexer_estimate.c  bounds the memory of a write
  *   indexer_memory.c    limits and reservations
  *   indexer_sizes.c     logs the sizes of the indexes
@@ -18,6 +19,7 @@
 #define INDEXER_ROOM_SIZE (16u * 1024u)
 #define INDEXER_CHARGES 256u
 #define INDEXER_SCAN_KEYS 64u
+#define INDEXER_RETRY_MS 250u
 #define INDEXER_EACH(index, list) LIST_EACH(struct indexer_index, index, list, link)
 
 struct growth;
@@ -65,6 +67,7 @@ struct indexer {
     struct fiber *fiber;
     struct indexer_index *current;      /* NULL: it is between two documents. */
     const struct search_entry *reading; /* Set until the index begins to change. */
+    bool is_backfilling;                /* That key gets fields that no writer has paid for. */
     uint64_t key_revision;              /* Of that key, as it is being read. */
     int64_t units;                      /* Left in this slice. */
     struct document_context context;
@@ -84,6 +87,25 @@ void indexer_clear_arena(struct indexer *indexer);
  * it is absent, has another type, or fails the filter. Any other error: it cannot be read. */
 enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
                       struct extract *extract);
+
+static inline const char *indexer_stall_advice(enum indexer_stall stall)
+{
+    return stall == INDEXER_NO_MEMORY ? "delete keys, drop an index or raise memory-limit"
+                                      : "a value cannot be read until its file is repaired";
+}
+
+/* ---- indexer_backfill.c ---------------------------------------------------------------------- */
+
+/* Gives @index the new @definition. False if it must be rebuilt instead. */
+bool indexer_begin_backfill(struct indexer *indexer, struct indexer_index *index,
+                            struct slice definition);
+/* True if the next document that lacks fields should get them. */
+bool indexer_backfill_may_run(const struct indexer *indexer, const struct indexer_index *index);
+bool indexer_backfill_is_due(const struct indexer *indexer, const struct indexer_index *index);
+/* Queues a few such documents, or ends the backfill. Call between two documents. */
+void indexer_backfill_step(struct indexer *indexer, struct indexer_index *index);
+void indexer_stall_backfill(const struct indexer *indexer, struct indexer_index *index,
+                            enum indexer_stall stall);
 
 /* ---- indexer_memory.c ------------------------------------------------------------------------ */
 
@@ -129,6 +151,7 @@ bool indexer_defer_later_changes(const struct core *core, struct indexer_index *
 void indexer_forget_past(const struct core *core, struct indexer_index *index);
 /* True while searches may use the retired @index. If writes need its memory, they restart instead. */
 bool indexer_keep_for_searches(const struct core *core, const struct indexer_index *index);
+void indexer_close_holds(struct indexer_index *index);
 /* Frees the changes that no search needs. Returns the memory of those that snapshots keep. */
 uint64_t indexer_trim_history(struct core *core, struct indexer_index *index);
 

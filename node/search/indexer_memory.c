@@ -20,8 +20,11 @@ bool indexer_counts_all(const struct indexer *indexer, const struct indexer_inde
 uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexer_index *index)
 {
     const struct search_index *contents = &index->contents;
-    if (indexer_counts_all(indexer, index)) return search_index_size(contents);
-    const uint64_t size = search_index_size(contents) - search_vectors_size(contents);
+    const uint64_t whole_size = search_index_size(contents) +
+                                (contents->counts_as_0_5 ? search_index_rollback_size(contents)
+                                                         : 0);
+    if (indexer_counts_all(indexer, index)) return whole_size;
+    const uint64_t size = whole_size - search_vectors_size(contents);
     const uint64_t exempt_max = contents->schema.version == SCHEMA_VERSION_1 ? size / EXEMPT_SHARE
                                                                              : 0;
     return size - (contents->extra_size < exempt_max ? contents->extra_size : exempt_max);
@@ -33,6 +36,7 @@ static bool has_memory(const struct indexer *indexer, const struct indexer_index
     const struct shard *shard = indexer->core->shard;
     const uint64_t own = indexer_counted_size(indexer, index);
     if (own > index->measured_size) size += own - index->measured_size;
+    if (indexer->is_backfilling) return memory_admits(shard, MEMORY_BULK, size);
     if (!indexer_is_optional(index)) {
         /* No writer has paid for the growth of a replacement, so it leaves most of the margin to the others. */
         if (index->is_building && index->is_replacement) size += 3 * shard->memory.reserve_size;

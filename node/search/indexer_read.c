@@ -173,6 +173,7 @@ static enum err read_hash(struct indexer *indexer, const struct hash_source *has
         memcpy(extract->draft->head->field_dues, hash->metadata.dues, sizeof hash->metadata.dues);
     for (uint32_t i = 0; i < schema->field_count && extract->failure == NULL; i++) {
         struct element element;
+        if (extract_omits(extract, i)) continue;
         const enum err err = hash_source_get(hash, schema->fields[i].identifier, &element);
         if (err != OK && err != ERR_NOT_FOUND) return err;
         if (err == OK) extract_hash_field(extract, i, element.value, element.expiry_ms);
@@ -203,7 +204,7 @@ enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice k
     extract->draft->head->revision = indexer->key_revision;
     if (type == KEY_HASH) return read_hash(indexer, &hash, extract);
     for (uint32_t i = 0; i < extract->schema->field_count && extract->failure == NULL; i++) {
-        extract_json_field(extract, i, value);
+        if (!extract_omits(extract, i)) extract_json_field(extract, i, value);
         indexer_clear_arena(indexer);
     }
     return OK;

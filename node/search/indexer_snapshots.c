@@ -6,6 +6,7 @@
 #include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
 #include "storage/base/check.h"
+#include "storage/base/mem.h"
 #include "storage/store_past.h"
 
 /* For so long after a search across shards, an index is prepared for its second round. */
@@ -13,7 +14,13 @@
 #define VALIDATION_MS 3000u
 #define VALIDATION_COUNT_MAX 2048u
 #define VALIDATION_SHARE 512u /* Of memory-limit. */
-#define DROP_COUNT_MAX 65536u /* In one iteration: more than the indexer can add. */
+#define DROP_COUNT_MAX 16384u /* In one iteration: more than the indexer can add. */
+
+/* A job pins this instead of the index. */
+struct hold {
+    struct list link;
+    uint64_t position;
+};
 
 static struct slice common_prefix(struct slice a, struct slice b)
 {
@@ -144,29 +151,69 @@ static bool keeps_for_validation(const struct core *core, const struct indexer_i
 {
     const struct search_history *history = &index->contents.history;
     return core->now_ms < index->validation_ms && history->count <= VALIDATION_COUNT_MAX &&
-           search_history_size(history, 0) <= core->config->memory_size / VALIDATION_SHARE &&
+           search_history_size(history, search_history_begin(history)) <=
+               core->config->memory_size / VALIDATION_SHARE &&
            memory_is_available(core->shard, MEMORY_SMALL_SIZE);
+}
+
+static void free_hold(struct hold *hold)
+{
+    list_remove(&hold->link);
+    mem_free(hold);
+}
+
+/* Returns the first position that a job holds, or the end. Frees the holds of the others. */
+static uint64_t held_position(const struct core *core, struct indexer_index *index)
+{
+    uint64_t position = index->contents.history.end;
+    LIST_EACH(struct hold, hold, &index->holds, link) {
+        if (!jobs_is_pinned(&core->shard->jobs, hold)) {
+            free_hold(hold);
+        } else if (hold->position < position) {
+            position = hold->position;
+        }
+    }
+    return position;
+}
+
+void indexer_hold(struct core *core, struct indexer_index *index, struct job *job,
+                  uint64_t position)
+{
+    CHECK(position >= search_history_begin(&index->contents.history));
+    (void)held_position(core, index); /* Without writes, nothing else frees the old holds. */
+    struct hold *hold = mem_alloc(sizeof *hold);
+    hold->position = position;
+    list_append(&index->holds, &hold->link);
+    job_pin(job, hold);
+}
+
+void indexer_close_holds(struct indexer_index *index)
+{
+    LIST_EACH(struct hold, hold, &index->holds, link) free_hold(hold);
 }
 
 uint64_t indexer_trim_history(struct core *core, struct indexer_index *index)
 {
-    struct search_history *history = &index->contents.history;
+    struct search_index *contents = &index->contents;
+    const struct search_history *history = &contents->history;
     if (history->count == 0) return 0;
     const struct read_snapshot *oldest = next_searched(index, core->shard->snapshots.oldest);
-    const uint32_t unused_count = oldest != NULL ? search_history_seek(history, oldest->revision)
-                                                 : history->count;
-    const uint64_t kept_size = search_history_size(history, unused_count);
+    const uint64_t first_later = oldest != NULL ? search_history_seek(history, oldest->revision)
+                                                : history->end;
+    const uint64_t held = held_position(core, index);
+    uint64_t end = first_later < held ? first_later : held;
+    const uint64_t kept_size = search_history_size(history, end);
     if (jobs_is_pinned(&core->shard->jobs, index)) return kept_size;
 
-    for (uint32_t i = 0; i < unused_count && !keeps_for_validation(core, index); i++) {
-        const struct search_document *removed = search_history_at(history, 0)->removed;
-        /* The fiber is still removing its postings. */
-        if (removed != NULL && removed == index->contents.replaced) break;
+    if (contents->is_changing && contents->changing_position < end)
+        end = contents->changing_position;
+    for (uint32_t i = 0; search_history_begin(history) < end && !keeps_for_validation(core, index);
+         i++) {
         if (i == DROP_COUNT_MAX) {
             core->more = true;
             break;
         }
-        search_history_drop(history);
+        search_index_drop_change(contents);
     }
     return kept_size;
 }

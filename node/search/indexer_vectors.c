@@ -85,7 +85,6 @@ static bool advance(const struct indexer *indexer, struct indexer_index *index)
     if (contents->vectors.state == SEARCH_VECTORS_COMPLETE) return false;
     if (contents->vectors.state == SEARCH_VECTORS_DROPPED) {
         if (search_vectors_size(contents) > 0) {
-            if (jobs_is_pinned(&core->shard->jobs, index)) return true;
             (void)search_vectors_drop(contents, FREE_BLOCKS); /* The rest follows. */
             core->more = true;
             return true;

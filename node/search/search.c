@@ -11,14 +11,42 @@
 
 #define DELETE_UNITS 8u
 
+static uint32_t including(uint32_t count, uint32_t field)
+{
+    return field < count ? count : field + 1;
+}
+
+static uint32_t field_count_of(const struct search_query *query, uint32_t count)
+{
+    for (uint32_t at = 0; at < query->node_count; at++) {
+        if (query->nodes[at].kind < SEARCH_NOT) count = including(count, query->nodes[at].field);
+    }
+    return query->vector != NULL ? including(count, query->vector_field) : count;
+}
+
+/* A column that a document lacks is read from its key, except for a list of tags. */
+static uint32_t needed_field_count(const struct search_request *request)
+{
+    uint32_t count = field_count_of(&request->query, 0);
+    if (request->hybrid != NULL) count = field_count_of(&request->hybrid->nearest.query, count);
+    for (uint32_t i = 0; i < request->column_count; i++) {
+        if (request->columns[i].source == SEARCH_FROM_TAGS)
+            count = including(count, request->columns[i].field);
+    }
+    return count;
+}
+
 bool search_parse(struct search *search, const struct slice *args, uint32_t count)
 {
     enum search_command command = SEARCH_COMMANDS - 1;
     while (command != SEARCH_FT_SEARCH && !slice_equal_fold(args[0], search_command_names[command]))
         command--;
     if (search->rules.dialect == 0) search->rules = search_rules_of(search->eval->shard);
-    return search_request_parse(&search->context, search->definition, search->rules, command,
-                                args + 2, count - 2, &search->request, search->error);
+    if (!search_request_parse(&search->context, search->definition, search->rules, command,
+                              args + 2, count - 2, &search->request, search->error))
+        return false;
+    search->field_count = needed_field_count(&search->request);
+    return true;
 }
 
 /* ---- visibility ------------------------------------------------------------------------------ */
@@ -102,23 +130,31 @@ static bool is_visible_to(const void *search, const struct search_document *docu
 void search_count(struct search *search, uint64_t *statistics)
 {
     struct search_match match;
-    search_match_open(&match, search->eval, &search->index->contents, &search->request.query);
+    search_match_open(&match, search->eval, &search->index->contents, &search->request.query,
+                      search->position);
     search_match_count(&match, statistics);
 }
 
 bool search_has_changed(struct search *search, uint64_t revision, struct moment time)
 {
     const struct indexer_index *index = search->index;
+    const struct search_history *history = &index->contents.history;
     struct search_match match;
     search->has_floor = true;
     search->floor_time = time;
-    if (revision < index->first_revision || revision < index->skipped_revision) return true;
-    search_match_open(&match, search->eval, &index->contents, &search->request.query);
-    if (search_match_has_changed(&match, revision)) return true;
+    if (revision < search_first_revision(search, index) || revision < index->skipped_revision ||
+        revision < history->dropped_revision)
+        return true;
+
+    const uint64_t begin = search_history_seek(history, revision);
+    if (begin >= search->position) return false;
+    search_hold(search, begin);
+    search_match_open(&match, search->eval, &index->contents, &search->request.query, begin);
+    if (search_match_has_changed(&match, search->position)) return true;
     if (search->request.hybrid == NULL) return false;
     search_match_open(&match, search->eval, &index->contents,
-                      &search->request.hybrid->nearest.query);
-    return search_match_has_changed(&match, revision);
+                      &search->request.hybrid->nearest.query, begin);
+    return search_match_has_changed(&match, search->position);
 }
 
 static bool has_expired_since_floor(const struct search *search,
@@ -135,7 +171,7 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
     const struct search_query *query = &request->query;
     const struct visibility visibility = visibility_of(search);
     struct search_match match;
-    search_match_open(&match, search->eval, &search->index->contents, query);
+    search_match_open(&match, search->eval, &search->index->contents, query, search->position);
     if (request->needs_scores && statistics == NULL) {
         const uint64_t size = search_statistics_count(query) * sizeof *statistics;
         uint64_t *own = memset(task_alloc(search->eval, size), 0, size);
@@ -145,14 +181,10 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
     if (request->needs_scores) search_match_use_statistics(&match, statistics);
     match.is_visible = is_visible_to;
     match.owner = search;
-    search_match_find_candidates(&match);
-    if (match.candidates != NULL && search->eval->shard->snapshot != NULL) search_release(search);
-    /* What cannot end within this slice becomes a job before it begins. */
-    if (search->eval->job == NULL && search->eval->write_set == NULL &&
-        match.candidate_count / 4 > (uint64_t)search->eval->task->units)
-        task_work(search->eval, match.candidate_count);
-    for (const struct search_document *document; (document = search_match_next(&match)) != NULL;) {
-        const bool passes = search_match_test(&match, document);
+    search_match_begin(&match);
+    bool passes = false;
+    for (const struct search_document *document;
+         (document = search_match_next(&match, &passes)) != NULL;) {
         double distance = match.distance;
         /* The expiry of a field must be logged also if the document fails because of it. */
         if (!passes && !search_has_expired_fields(search->eval, document)) continue;
@@ -178,10 +210,9 @@ void search_delete_documents(struct search *search)
     CHECK(eval->write_set != NULL);
     for (uint32_t slot = 0; slot < slot_count; slot++) {
         task_work(eval, DELETE_UNITS);
+        if (contents->slots[slot].document == NULL) continue;
         const struct slice key = search_key_of(contents->slots[slot].entry);
-        if (contents->slots[slot].document == NULL ||
-            ownership_is_foreign(eval->shard, eval->database, key))
-            continue;
+        if (ownership_is_foreign(eval->shard, eval->database, key)) continue;
         const struct item item = eval_peek(eval, key);
         if (item.exists) eval_delete(eval, key, &item);
         if (eval->overflows) task_abort(eval);

@@ -1,7 +1,7 @@
 /* search.h - executes a search on the keys of one shard, at one point of its log. Runs in a task on any replica.
  *
  * A short search runs within one iteration, on the applied keys and a current index (indexer.h). A long one becomes a
- * job with a snapshot (node/engine/jobs/job_snapshot.h), and pins the index only while it collects its candidates. A
+ * job with a snapshot (node/engine/jobs/job_snapshot.h), and never stops the indexer: it only holds the history. A
  * job without a snapshot locks the database instead. A search skips the keys that have expired, that belong to another
  * shard, or that its user may not read.
  *
@@ -28,7 +28,10 @@ struct search {
     struct slice legacy_user;
     uint32_t place; /* Of the client's command, for user_has_command(). */
     struct search_request request;
+    /* The first fields of the schema, which include all that it needs from the index. search_parse() sets this. */
+    uint32_t field_count;
     struct indexer_index *index;
+    uint64_t position; /* In its history: the state that is searched. */
     /* For a part of a search across shards, which has awaited the intents that matter. */
     bool is_validated;
     bool has_floor;
@@ -56,6 +59,10 @@ bool search_open_cut(struct search *search, uint64_t revision);
 void search_await_build(struct search *search);
 void search_acquire(struct search *search);
 void search_release(struct search *search);
+/* Keeps the history of search.index from @position on, until search_release(). */
+void search_hold(const struct search *search, uint64_t position);
+/* The first revision at which @index has all that the parsed search needs. */
+uint64_t search_first_revision(const struct search *search, const struct indexer_index *index);
 /* Limits the time for which the parsed search runs. search_acquire() calls this. */
 void search_start_timer(const struct search *search);
 /* Sets search.index once it has followed the writes applied so far, or at once in its first build or a stall. */
@@ -65,7 +72,7 @@ void search_await_writes(struct search *search);
 void search_count(struct search *search, uint64_t *statistics);
 /* True if a matching document may have changed since the floor with @revision and @time. */
 bool search_has_changed(struct search *search, uint64_t revision, struct moment time);
-/* Offers @rows all matches of their query, and may release the index. Without @statistics, this shard's apply. */
+/* Offers @rows all matches of their query. Without @statistics, this shard's apply. */
 void search_select(struct search *search, const uint64_t *statistics, struct search_rows *rows);
 /* Deletes the keys of all documents. Requires a write set. */
 void search_delete_documents(struct search *search);

@@ -46,10 +46,32 @@ static bool awaits_eviction(const struct eval *eval, const struct indexer_index 
            eviction_frees_index(&eval->shard->eviction);
 }
 
+/* True if @search uses fields that some documents of @index lack. */
+static bool needs_backfill(const struct search *search, const struct indexer_index *index)
+{
+    return search->field_count > index->backfill.complete_count;
+}
+
+static bool is_incomplete(const struct search *search, const struct indexer_index *index)
+{
+    return index->is_building || needs_backfill(search, index);
+}
+
+uint64_t search_first_revision(const struct search *search, const struct indexer_index *index)
+{
+    const uint64_t revision = search->field_count > index->backfill.built_count
+                                  ? index->backfill.complete_revision
+                                  : 0;
+    return revision > index->first_revision ? revision : index->first_revision;
+}
+
 static struct indexer_index *find_running(const struct search *search)
 {
     struct indexer_index *index = find_again(search);
-    if (index->is_building || index->stall != INDEXER_RUNNING) search_require_leader(search->eval);
+    const enum indexer_stall backfill = needs_backfill(search, index) ? index->backfill.stall
+                                                                      : INDEXER_RUNNING;
+    if (is_incomplete(search, index) || index->stall != INDEXER_RUNNING)
+        search_require_leader(search->eval);
     if (awaits_eviction(search->eval, index)) {
         indexer_note_waiter(search->eval->core);
         restart(search->eval);
@@ -58,7 +80,11 @@ static struct indexer_index *find_running(const struct search *search)
         task_fail(search->eval,
                   "OOM the search index does not fit in memory: delete keys, drop an "
                   "index without DD, or raise memory-limit. FT.INFO names the last key");
-    if (index->stall == INDEXER_UNREADABLE)
+    if (backfill == INDEXER_NO_MEMORY)
+        task_fail(search->eval,
+                  "OOM the fields that FT.ALTER has added do not fit in memory: search only the "
+                  "other fields, as with INFIELDS, delete keys, or raise memory-limit");
+    if (index->stall == INDEXER_UNREADABLE || backfill == INDEXER_UNREADABLE)
         task_fail_broken(search->eval, "ERR the search index is incomplete until a corrupt value "
                                        "on the leader is repaired: see kvctl doctor");
     return index;
@@ -88,7 +114,7 @@ static void await_build(struct eval *eval)
 void search_await_build(struct search *search)
 {
     search_release(search);
-    while (find_running(search)->is_building) await_build(search->eval);
+    while (is_incomplete(search, find_running(search))) await_build(search->eval);
 }
 
 static void lock_database(struct eval *eval)
@@ -124,21 +150,50 @@ static void open_snapshot(const struct search *search)
     CHECK(eval->shard->snapshot != NULL);
 }
 
-/* Pins the index between two documents, once it has passed the snapshot. */
-static void pin_for_snapshot(struct search *search)
+void search_hold(const struct search *search, uint64_t position)
+{
+    struct eval *eval = search->eval;
+    if (eval->shard->snapshot != NULL)
+        indexer_hold(eval->core, search->index, job_of(eval), position);
+}
+
+/* Waits until the index has passed the snapshot. */
+static void hold_for_snapshot(struct search *search)
 {
     struct eval *eval = search->eval;
     for (;; await_indexer(eval)) {
         const struct read_snapshot *snapshot = eval->shard->snapshot;
         struct indexer_index *index = find_running(search);
-        if (index->is_building || snapshot->revision < index->first_revision ||
+        if (is_incomplete(search, index) ||
+            snapshot->revision < search_first_revision(search, index) ||
             snapshot->loss != READ_SNAPSHOT_KEPT || !read_snapshot_includes(snapshot, index->scope))
             restart(eval);
         indexer_advance(eval->core, index);
         if (index->passed_revision < snapshot->revision) continue;
-        job_pin(job_of(eval), search->index = index);
-        if (!index->is_being_changed) return;
+
+        const struct search_index *contents = &index->contents;
+        search->index = index;
+        search->position = search_history_seek(&contents->history, snapshot->revision);
+        /* A backfill changes documents without a new revision. */
+        if (contents->is_changing && contents->changing_position < search->position)
+            search->position = contents->changing_position;
+        search_hold(search, search->position);
+        return;
     }
+}
+
+/* The database is locked, or the search does not pause, so the pin delays no write. */
+static void pin_current(struct search *search)
+{
+    struct eval *eval = search->eval;
+    while (!indexer_is_current(search->index = find_running(search))) {
+        if (job_of(eval) != NULL) indexer_pause_backfill(eval->core, search->index);
+        await_indexer(eval);
+    }
+    /* The index may have been replaced during a pause. */
+    if (is_incomplete(search, search->index)) restart(eval);
+    if (job_of(eval) != NULL) job_pin(job_of(eval), search->index);
+    search->position = search->index->contents.history.end;
 }
 
 /* Only the leader knows whether an overdue document will be renewed. */
@@ -161,11 +216,10 @@ void search_acquire(struct search *search)
     if (job_reads_snapshot(job_of(eval))) {
         if (eval->shard->snapshot == NULL) open_snapshot(search);
         if (has_locked_keys(search)) restart(eval);
-        pin_for_snapshot(search);
+        hold_for_snapshot(search);
     } else {
         lock_database(eval);
-        while (!indexer_is_current(search->index = find_running(search))) await_indexer(eval);
-        if (job_of(eval) != NULL) job_pin(job_of(eval), search->index);
+        pin_current(search);
     }
     search_start_timer(search);
 }
@@ -215,10 +269,9 @@ bool search_open_cut(struct search *search, uint64_t revision)
     struct eval *eval = search->eval;
     task_expect(eval, INT32_MAX); /* Only a job has a snapshot. */
     const struct indexer_index *index = find_running(search);
-    struct read_snapshot *snapshot = !index->is_building && revision >= index->first_revision
-                                         ? read_snapshot_open_at(eval->shard, index->scope,
-                                                                 revision)
-                                         : NULL;
+    if (is_incomplete(search, index) || revision < search_first_revision(search, index))
+        return false;
+    struct read_snapshot *snapshot = read_snapshot_open_at(eval->shard, index->scope, revision);
     if (snapshot != NULL) job_snapshot_attach(eval->job, snapshot);
     return snapshot != NULL;
 }

@@ -35,7 +35,9 @@ struct writer {
 
 uint64_t search_info_indexed_count(const struct indexer_index *index)
 {
-    if (!index->is_building) return index->expected_count;
+    const uint64_t partial_count = index->contents.partial_count;
+    if (!index->is_building)
+        return partial_count < index->expected_count ? index->expected_count - partial_count : 0;
     const uint64_t backlog = index->contents.queued_count - index->contents.taken_count;
     const uint64_t count = index->scanned_count > backlog ? index->scanned_count - backlog : 0;
     return count < index->expected_count ? count : index->expected_count;
@@ -45,18 +47,20 @@ void search_info_encode(const struct search *search, struct buf *out)
 {
     const struct indexer_index *index = search->index;
     const struct search_index *contents = &index->contents;
-    const bool has_failure = (contents->failure_count > 0 || index->stall == INDEXER_NO_MEMORY) &&
+    const bool lacks_memory = index->stall == INDEXER_NO_MEMORY ||
+                              index->backfill.stall == INDEXER_NO_MEMORY;
+    const bool has_failure = (contents->failure_count > 0 || lacks_memory) &&
                              index->failure != NULL;
-    const uint64_t counters[COUNTERS] = {
-        [DOCUMENTS] = contents->document_count,
-        [TERMS] = contents->terms != NULL ? keydir_count(contents->terms) : 0,
-        [POSTINGS] = contents->posting_count,
-        [SIZE] = search_index_size(contents),
-        [FAILURES] = contents->failure_count,
-        [SCANNED] = search_info_indexed_count(index),
-        [EXPECTED] = index->expected_count,
-        [BUILDING] = index->is_building,
-        [OUT_OF_MEMORY] = index->stall == INDEXER_NO_MEMORY};
+    const uint64_t counters[COUNTERS] = {[DOCUMENTS] = contents->document_count,
+                                         [TERMS] = search_terms_count(contents),
+                                         [POSTINGS] = contents->posting_count,
+                                         [SIZE] = search_index_size(contents),
+                                         [FAILURES] = contents->failure_count,
+                                         [SCANNED] = search_info_indexed_count(index),
+                                         [EXPECTED] = index->expected_count,
+                                         [BUILDING] = index->is_building ||
+                                                      indexer_is_backfilling(index),
+                                         [OUT_OF_MEMORY] = lacks_memory};
     buf_append(out, counters, sizeof counters);
     buf_sized(out, has_failure ? buf_slice(&index->failed_key) : slice_text(""));
     buf_sized(out,

@@ -103,11 +103,12 @@ static bool read_index(const struct source *source, const struct search_column *
 {
     const struct search_document *document = source->row->document;
     *cell = cell_none();
-    if (!column->is_in_index || document == NULL) return false;
+    if (!column->is_in_index || document == NULL || column->field >= document->field_count)
+        return false;
     if (!search_has_value(source->search->eval, document, column->field)) return true;
     if (!document->values[column->field].has_data) return false;
 
-    const struct slice data = search_data_of(document, column->field);
+    const struct slice data = search_data_of(document, &document->values[column->field]);
     *cell = column->is_number ? cell_number(*(const double *)(const void *)data.data)
                               : cell_text(data);
     /* The index does not distinguish a boolean from a string. */
@@ -127,7 +128,8 @@ static struct cell read_tags(const struct source *source, uint32_t field)
     struct cell *tags = task_alloc(eval, value->count * sizeof *tags);
     uint64_t count = 0;
     for (uint32_t i = 0; i < value->count; i++) {
-        const struct search_term *term = search_occurrences_of(document)[value->first + i].term;
+        const struct search_term *term = search_term_at(
+            &source->search->index->contents, search_occurrences_of(document)[value->first + i]);
         task_work(eval, i % 2);
         if (term->size > 1 || keeps_empty)
             tags[count++] = cell_text(slice_of(term->bytes + 1, term->size - 1u));

@@ -1,7 +1,10 @@
 /* search_match.h - finds the documents of an index that pass a filter, and scores them. Runs in a task.
  *
- * The candidates are the postings of the filter's most selective part, or else all documents. The whole filter is then
- * tested on each, so a query costs in proportion to that part. */
+ * The filter is evaluated on the postings of its terms, for one window of slots after the other. What postings cannot
+ * decide, or only at a higher cost, is tested on the remaining documents, in one pass over each.
+ *
+ * The index may change at any pause. A match ignores the slots that have changed since its position in the history,
+ * and tests the documents that were there instead. The history must keep those changes (indexer_hold()). */
 #ifndef KV_SEARCH_SEARCH_MATCH_H
 #define KV_SEARCH_SEARCH_MATCH_H
 
@@ -12,36 +15,47 @@
  * have only the first. */
 enum search_form { SEARCH_FORM_EXACT, SEARCH_FORM_STEM, SEARCH_FORM_INFLECTED, SEARCH_FORMS };
 
+/* What is left to do for a candidate. */
+enum search_test { SEARCH_TEST_ALL, SEARCH_TEST_DEFERRED, SEARCH_TEST_NONE };
+
+struct search_candidate {
+    const struct search_document *document;
+    double sum; /* Of the scores of its leaves, unless it needs SEARCH_TEST_ALL. */
+};
+
 struct search_match {
     struct eval *eval;
     const struct search_index *index;
     const struct search_query *query;
-    uint64_t revision;               /* Later changes of the index are undone. */
-    struct search_step *steps;       /* One for each node of the filter. */
-    struct search_outcome *outcomes; /* Likewise, for the document under test. */
+    uint64_t position;         /* In the history. Later changes are undone. */
+    struct search_step *steps; /* One for each node of the filter. */
+    struct buf *bindings;      /* Of all leaves. */
     struct buf *scratch;
-    /* The stop words that were unpacked last, and their source. A later document may reuse its address. */
-    struct buf *stop_words;
-    const struct search_value *unpacked_value;
-    uint64_t unpacked_revision;
-    /* Set by the caller of search_match_find_candidates(): false if the search will skip @document. */
+    /* Set by the caller of search_match_begin(): false if the search will skip @document. */
     bool (*is_visible)(const void *owner, const struct search_document *document);
     const void *owner;
     double average_length; /* 0: scores are not wanted. */
-    /* The candidates; NULL: those in the slots of the index. */
-    const struct search_document **candidates;
-    uint64_t candidate_count, next, prefetched_count;
-    uint64_t replaced_count; /* The last candidates, which come from the history. */
-    /* The terms of the document under test may have left the dictionary. */
-    bool compares_bytes;
+    bool needs_positions;  /* For a proximity or a spread. */
+    /* The changes that it has seen. */
+    uint64_t followed_position;
+    struct buf *changed_slots;    /* A bitmap. */
+    struct buf *replaced;         /* Candidates from the history. */
+    uint32_t next_slot;           /* The candidates in lower slots have been collected. */
+    struct search_window *window; /* NULL: no slots are left. */
+    struct search_tester *tester; /* NULL: no document has been tested. */
+    struct buf *deferred; /* The u32 roots of the subtrees that SEARCH_TEST_DEFERRED tests. */
+    /* The current batch. */
+    const struct search_candidate *candidates;
+    uint64_t candidate_count, next;
+    enum search_test test;
     uint64_t steps_done; /* Not yet charged. */
     /* Of the document that passed last. The distance is NaN unless a range has yielded one. */
     double score, distance;
 };
 
-/* The match is as of the snapshot of @eval, if it has one. */
 void search_match_open(struct search_match *match, struct eval *eval,
-                       const struct search_index *index, const struct search_query *query);
+                       const struct search_index *index, const struct search_query *query,
+                       uint64_t position);
 
 /* Scores depend on statistics: the number of documents, of words, and of the documents that each node finds. Those of
  * several shards add up. */
@@ -52,32 +66,32 @@ static inline uint64_t search_statistics_count(const struct search_query *query)
 void search_match_count(struct search_match *match, uint64_t *statistics);
 void search_match_use_statistics(struct search_match *match, const uint64_t *statistics);
 
-/* True if the old or the new document of a change after @revision may have passed the filter. */
-bool search_match_has_changed(struct search_match *match, uint64_t revision);
+/* True if the old or the new document of a change before the position @end may have passed the filter. */
+bool search_match_has_changed(struct search_match *match, uint64_t end);
 
-/* Call before the next function. The index must not change until then, nor afterwards unless this has set
- * search_match.candidates and there is a snapshot. */
-void search_match_find_candidates(struct search_match *match);
-/* Returns the next candidate, or NULL. */
-const struct search_document *search_match_next(struct search_match *match);
-/* True if that @document passes the filter. Ignores whether its key has expired. */
-bool search_match_test(struct search_match *match, const struct search_document *document);
+/* Chooses a plan. Call before the next function. */
+void search_match_begin(struct search_match *match);
+/* Returns the next candidate, or NULL. Sets @passes, which ignores whether its key has expired. */
+const struct search_document *search_match_next(struct search_match *match, bool *passes);
 /* The least distance from @vector of the document returned last, or NaN if it has no vector in @field. */
 double search_match_distance(struct search_match *match, const struct search_document *document,
                              uint32_t field, const float *vector);
 
-/* False if @document lacks @field, or that has expired. */
+static inline bool search_is_live(const struct eval *eval, const struct search_value *value)
+{
+    return value->is_present && !(value->has_expiry && moment_passed(eval->gone, value->expiry_ms));
+}
+/* False if @document lacks the declared @field, or that has expired. */
 static inline bool search_has_value(const struct eval *eval, const struct search_document *document,
                                     uint32_t field)
 {
-    const struct search_value *value = &document->values[field];
-    return value->is_present && !(value->has_expiry && moment_passed(eval->gone, value->expiry_ms));
+    return search_is_live(eval, search_value_of(document, field));
 }
 static inline bool search_has_expired_fields(const struct eval *eval,
                                              const struct search_document *document)
 {
-    return moment_passed(eval->gone, document->field_dues[0]) ||
-           moment_passed(eval->gone, document->field_dues[1]);
+    return search_has_field_ttl(document) && (moment_passed(eval->gone, document->field_dues[0]) ||
+                                              moment_passed(eval->gone, document->field_dues[1]));
 }
 
 #endif

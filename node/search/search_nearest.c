@@ -1,8 +1,7 @@
 #include "node/search/search_nearest.h"
 
-#include <math.h>
-
 #include "node/engine/cluster_options.h"
+#include "node/search/search_match_inner.h"
 
 #define FILTER_SHARE 8u /* Testing a document costs as much as scanning so many rows. */
 #define CANDIDATES_PER_NEIGHBOR 20u
@@ -17,7 +16,7 @@ struct scan {
     struct search_match *match;
     uint32_t field;
     const struct vector_format *format;
-    const struct vector_table *table;
+    uint64_t drop_count;
     const float *vector;
     struct quantized *quantized;
     double limit; /* No result is farther. */
@@ -25,13 +24,24 @@ struct scan {
     double *heap;
     uint64_t heap_count;
     uint64_t tested_count, passed_count;
-    uint64_t *seen; /* A bit for each slot; NULL: no document with several vectors has been met. */
-    struct buf *documents;
+    uint32_t slot_count; /* At the start. Later slots have all changed. */
+    uint64_t *seen;      /* A bit for each of those. */
+    struct buf *candidates;
 };
 
-static void *allocate_zeros(const struct scan *scan, uint64_t size)
+/* Valid until a pause. An empty table stands in for one that has been dropped. */
+static const struct vector_table *table_of(const struct scan *scan)
 {
-    return memset(task_alloc(scan->match->eval, size), 0, size);
+    static const struct vector_table dropped;
+    const struct search_vectors *vectors = &scan->match->index->vectors;
+    return vectors->drop_count == scan->drop_count ? &vectors->tables[scan->field] : &dropped;
+}
+
+/* Changes whenever a row may have moved. */
+static uint64_t version_of(const struct scan *scan)
+{
+    const struct search_index *index = scan->match->index;
+    return index->vectors.removal_count + index->vectors.drop_count;
 }
 
 /* ---- documents ------------------------------------------------------------------------------- */
@@ -49,24 +59,22 @@ static void replace_farthest(struct scan *scan, double distance)
     scan->limit = heap[0];
 }
 
-static bool is_repeated(struct scan *scan, const struct search_document *document)
+/* True once for each document that has not changed. */
+static bool take(struct scan *scan, const struct search_document *document)
 {
-    if (document->values[scan->field].size == vector_stored_size(scan->table->dimensions))
-        return false;
-    if (scan->seen == NULL)
-        scan->seen = allocate_zeros(scan, (scan->match->index->slot_count / 64 + 1ull) *
-                                              sizeof *scan->seen);
     const uint32_t slot = document->entry->slot;
+    search_match_follow(scan->match);
+    if (slot >= scan->slot_count || search_match_is_changed(scan->match, slot)) return false;
     const bool is_seen = (scan->seen[slot / 64] >> slot % 64 & 1) != 0;
     scan->seen[slot / 64] |= UINT64_C(1) << slot % 64;
-    return is_seen;
+    return !is_seen;
 }
 
 /* Only a visible match lowers the limit. An expired one stays a candidate, because the search must note its expiry. */
 static bool is_knn_candidate(struct scan *scan, const struct search_document *document)
 {
     struct search_match *match = scan->match;
-    task_work(match->eval, 1 + match->query->node_count / 32);
+    charge(match, STEPS_PER_UNIT);
     scan->tested_count++;
     if (!search_match_test(match, document) || !match->is_visible(match->owner, document))
         return moment_passed(match->eval->gone, document->expiry_ms) ||
@@ -82,12 +90,12 @@ static bool is_knn_candidate(struct scan *scan, const struct search_document *do
 
 static void visit(struct scan *scan, uint32_t row)
 {
-    const struct stored_vector *vector = vector_table_at(scan->table, row);
-    const struct search_document *document = (const void *)((const uint8_t *)vector -
-                                                            vector->offset);
-    if (document->revision > scan->match->revision || is_repeated(scan, document)) return;
-    if (scan->heap == NULL || is_knn_candidate(scan, document))
-        buf_append(scan->documents, &document, sizeof(void *));
+    const struct stored_vector *vector = vector_table_at(table_of(scan), row);
+    const struct search_candidate candidate = {
+        .document = (const void *)((const uint8_t *)vector - vector->offset)};
+    if (take(scan, candidate.document) &&
+        (scan->heap == NULL || is_knn_candidate(scan, candidate.document)))
+        buf_append(scan->candidates, &candidate, sizeof candidate);
 }
 
 /* ---- scans ----------------------------------------------------------------------------------- */
@@ -97,74 +105,101 @@ static uint64_t block_units(uint64_t row_size)
     return 1 + VECTOR_BLOCK_ROWS * row_size / BYTES_PER_UNIT;
 }
 
+/* Visits those of the @wanted rows that exist and may be near. False if rows have moved during a pause. */
+static bool try_batch(struct scan *scan, const uint32_t *wanted, uint32_t wanted_count)
+{
+    const struct vector_table table = *table_of(scan);
+    const uint64_t version = version_of(scan);
+    const struct quantized *batch[BATCH_ROWS];
+    uint32_t rows[BATCH_ROWS];
+    uint32_t count = 0;
+    for (uint32_t at = 0; at < wanted_count; at++) {
+        if (wanted[at] >= table.row_count) continue;
+        rows[count] = wanted[at];
+        batch[count++] = vector_table_scalar(&table, wanted[at]);
+    }
+    for (uint32_t at = 0; at < count; at++) {
+        at += quantize_count_beyond(scan->format, scan->quantized, batch + at, count - at,
+                                    scan->limit);
+        if (at < count) visit(scan, rows[at]);
+        if (version_of(scan) != version) return false;
+    }
+    return true;
+}
+
+/* Only a document that it has not seen can make it pause and start again. */
 static void visit_rows(struct scan *scan, const uint32_t *rows, uint32_t count)
 {
-    const struct vector_table table = *scan->table;
-    const uint64_t units = block_units(quantize_size(table.dimensions));
+    const uint64_t units = block_units(quantize_size(scan->format->dimensions));
     for (uint32_t first = 0; first < count; first += BATCH_ROWS) {
-        const struct quantized *batch[BATCH_ROWS];
         const uint32_t end = count - first < BATCH_ROWS ? count - first : BATCH_ROWS;
-        task_work(scan->match->eval, 1 + end * units / VECTOR_BLOCK_ROWS);
-        for (uint32_t at = 0; at < end; at++)
-            batch[at] = vector_table_scalar(&table, rows[first + at]);
-        for (uint32_t at = 0; at < end; at++) {
-            at += quantize_count_beyond(scan->format, scan->quantized, batch + at, end - at,
-                                        scan->limit);
-            if (at < end) visit(scan, rows[first + at]);
-        }
+        do {
+            task_work(scan->match->eval, 1 + end * units / VECTOR_BLOCK_ROWS);
+        } while (!try_batch(scan, rows + first, end));
     }
 }
 
-/* Alternates between the blocks of a batch, because several streams get more memory bandwidth than one. */
+/* Goes downward, because the last row fills the gap of a removed one: no row moves into the part that is done.
+ * Alternates between the blocks of a batch, because several streams get more memory bandwidth than one. */
 static void scan_exactly(struct scan *scan)
 {
-    const uint32_t count = scan->table->row_count;
+    const uint32_t count = table_of(scan)->row_count;
     task_expect(scan->match->eval,
-                count / VECTOR_BLOCK_ROWS * block_units(quantize_size(scan->table->dimensions)));
-    for (uint32_t first = 0; first < count; first += BATCH_ROWS) {
-        const bool is_whole = count - first >= BATCH_ROWS;
+                count / VECTOR_BLOCK_ROWS * block_units(quantize_size(scan->format->dimensions)));
+    for (uint32_t end = count, first; end > 0; end = first) {
         uint32_t rows[BATCH_ROWS];
+        first = (end - 1) / BATCH_ROWS * BATCH_ROWS;
+        const bool is_whole = end - first == BATCH_ROWS;
         for (uint32_t at = 0; at < BATCH_ROWS; at++)
             rows[at] = first +
                        (is_whole ? at % BATCH_BLOCKS * VECTOR_BLOCK_ROWS + at / BATCH_BLOCKS : at);
-        visit_rows(scan, rows, is_whole ? BATCH_ROWS : count - first);
+        visit_rows(scan, rows, end - first);
     }
 }
 
-/* Returns the binary distance of each row, padded to whole groups, and estimates their @histogram. */
-static const uint16_t *measure_rows(const struct scan *scan, uint32_t *histogram)
+/* Returns the binary distances of the first @count rows, padded to whole groups, and estimates their @histogram. A row
+ * that is gone by then gets the greatest. */
+static const uint16_t *measure_rows(const struct scan *scan, uint32_t count, uint32_t *histogram)
 {
     struct eval *eval = scan->match->eval;
-    const struct vector_table *table = scan->table;
-    const uint64_t units = block_units(table->binary_size);
-    task_expect(eval, table->row_count / VECTOR_BLOCK_ROWS * units);
-    uint16_t *distances = task_alloc(eval, (table->row_count + (uint64_t)VECTOR_BLOCK_ROWS) *
-                                               sizeof *distances);
-    struct binary_codes_lookup *lookups = task_alloc(eval, table->binary_size * sizeof *lookups);
+    const uint32_t dimensions = scan->format->dimensions;
+    const uint32_t size = binary_codes_size(dimensions);
+    task_expect(eval, count / VECTOR_BLOCK_ROWS * block_units(size));
+    uint16_t *distances = task_alloc(eval,
+                                     (count + (uint64_t)VECTOR_BLOCK_ROWS) * sizeof *distances);
+    struct binary_codes_lookup *lookups = task_alloc(eval, size * sizeof *lookups);
 
-    for (uint32_t row = 0; row < table->row_count; row += VECTOR_BLOCK_ROWS) {
+    uint64_t prepared = UINT64_MAX;
+    for (uint32_t row = 0; row < count; row += VECTOR_BLOCK_ROWS) {
+        task_work(eval, block_units(size));
+        const struct vector_table *table = table_of(scan);
+        if (row >= table->row_count) {
+            for (uint32_t i = 0; i < VECTOR_BLOCK_ROWS; i++)
+                distances[row + i] = (uint16_t)binary_codes_distance_max(dimensions);
+            continue;
+        }
         const uint32_t next = table->row_count - row > VECTOR_BLOCK_ROWS ? row + VECTOR_BLOCK_ROWS
                                                                          : row;
-        task_work(eval, units);
-        if (row == 0 || row == table->outdated_count)
-            binary_codes_prepare(scan->vector, vector_table_mean(table, row), table->dimensions,
-                                 lookups);
-        binary_codes_measure(lookups, table->binary_size, vector_table_binary(table, row),
-                             distances + row, vector_table_binary(table, next));
+        const uint64_t mean = table->mean_count - (row < table->outdated_count);
+        if (mean != prepared)
+            binary_codes_prepare(scan->vector, vector_table_mean(table, row), dimensions, lookups);
+        prepared = mean;
+        binary_codes_measure(lookups, size, vector_table_binary(table, row), distances + row,
+                             vector_table_binary(table, next));
     }
-    memset(distances + table->row_count, 0xFF, GROUP_ROWS * sizeof *distances);
-    for (uint32_t row = 0; row < table->row_count; row += SAMPLE_STEP)
+    memset(distances + count, 0xFF, GROUP_ROWS * sizeof *distances);
+    for (uint32_t row = 0; row < count; row += SAMPLE_STEP)
         histogram[distances[row]] += SAMPLE_STEP;
     return distances;
 }
 
 /* Visits the rows whose @distances are from @low up to @end, exclusive, and returns their number. */
-static uint32_t visit_between(struct scan *scan, const uint16_t *distances, uint16_t low,
-                              uint16_t end)
+static uint32_t visit_between(struct scan *scan, const uint16_t *distances, uint32_t row_count,
+                              uint16_t low, uint16_t end)
 {
     struct buf *rows = task_buf(scan->match->eval);
-    task_work(scan->match->eval, scan->table->row_count / 1024);
-    for (uint32_t first = 0; first < scan->table->row_count; first += GROUP_ROWS) {
+    task_work(scan->match->eval, row_count / 1024);
+    for (uint32_t first = 0; first < row_count; first += GROUP_ROWS) {
         /* The compiler vectorizes this test, which most groups fail. */
         const uint16_t *group = distances + first;
         uint16_t least = UINT16_MAX;
@@ -181,25 +216,29 @@ static uint32_t visit_between(struct scan *scan, const uint16_t *distances, uint
 /* Continues until the result is complete, and an estimated 4/5 of @wanted rows have passed the filter. */
 static void scan_approximately(struct scan *scan, uint64_t wanted)
 {
-    const uint32_t row_count = scan->table->row_count;
-    const uint32_t distance_max = binary_codes_distance_max(scan->table->dimensions);
-    uint32_t *histogram = allocate_zeros(scan, (distance_max + 1ull) * sizeof *histogram);
-    const uint16_t *distances = measure_rows(scan, histogram);
+    const uint32_t row_count = table_of(scan)->row_count;
+    const uint64_t version = version_of(scan);
+    const uint32_t distance_max = binary_codes_distance_max(scan->format->dimensions);
+    uint32_t *histogram = search_match_zeros(scan->match,
+                                             (distance_max + 1ull) * sizeof *histogram);
+    const uint16_t *distances = measure_rows(scan, row_count, histogram);
     uint64_t visited_count = 0;
     for (uint16_t low = 0, end = 0; visited_count < row_count; low = end) {
         const uint64_t goal = visited_count < wanted ? wanted - visited_count : visited_count;
         for (uint64_t count = 0; count < goal && end <= distance_max;) count += histogram[end++];
-        visited_count += visit_between(scan, distances, low, end);
+        visited_count += visit_between(scan, distances, row_count, low, end);
         if (isfinite(scan->limit) &&
             5 * visited_count * scan->passed_count >= 4 * wanted * scan->tested_count)
             return;
     }
+    /* Few rows pass the filter, and one of them may have moved to a place that was visited before. */
+    if (version_of(scan) != version) scan_exactly(scan);
 }
 
 /* The number of rows that an approximate scan ranks exactly; 0: the scan must be exact. */
 static uint64_t approximate_count(const struct scan *scan)
 {
-    const struct vector_table *table = scan->table;
+    const struct vector_table *table = table_of(scan);
     uint64_t width = scan->match->query->ef_runtime;
     /* Binary codes say nothing about lengths. */
     if (table->binary_size == 0 ||
@@ -229,25 +268,48 @@ static const struct search_node *find_required_range(const struct search_query *
 }
 
 static struct scan open_scan(struct search_match *match, uint32_t field, const float *vector,
-                             struct buf *documents)
+                             struct buf *candidates)
 {
-    const struct vector_table *table = &match->index->vectors.tables[field];
-    struct quantized *quantized = task_alloc(match->eval, quantize_size(table->dimensions));
-    quantize_scalar(vector, table->dimensions, quantized);
-    return (struct scan){.match = match,
-                         .field = field,
-                         .format = &match->index->schema.fields[field].vector,
-                         .table = table,
-                         .vector = vector,
-                         .quantized = quantized,
-                         .limit = INFINITY,
-                         .documents = documents};
+    const struct search_index *index = match->index;
+    const struct vector_format *format = &index->schema.fields[field].vector;
+    struct scan scan = {.match = match,
+                        .field = field,
+                        .format = format,
+                        .drop_count = index->vectors.drop_count,
+                        .vector = vector,
+                        .quantized = task_alloc(match->eval, quantize_size(format->dimensions)),
+                        .limit = INFINITY,
+                        .slot_count = index->slot_count,
+                        .candidates = candidates};
+    quantize_scalar(vector, format->dimensions, scan.quantized);
+    scan.seen = search_match_zeros(match, (scan.slot_count / 64 + 1ull) * sizeof *scan.seen);
+    return scan;
 }
 
-static void scan_neighbors(struct search_match *match, struct buf *documents)
+/* Leaves the documents that have changed by now to the history. False if the scan is incomplete. */
+static bool close_scan(const struct scan *scan)
+{
+    struct search_match *match = scan->match;
+    struct search_candidate *candidates = (void *)scan->candidates->data;
+    const uint64_t count = scan->candidates->size / sizeof *candidates;
+    uint64_t kept_count = 0;
+    if (match->index->vectors.drop_count != scan->drop_count) return false;
+
+    search_match_follow(match);
+    for (uint64_t i = 0; i < count; i++) {
+        if (match->replaced->size == 0 ||
+            !search_match_is_changed(match, candidates[i].document->entry->slot))
+            candidates[kept_count++] = candidates[i];
+        charge(match, 2);
+    }
+    scan->candidates->size = kept_count * sizeof *candidates;
+    return true;
+}
+
+static bool scan_neighbors(struct search_match *match, struct buf *candidates)
 {
     const struct search_query *query = match->query;
-    struct scan scan = open_scan(match, query->vector_field, query->vector, documents);
+    struct scan scan = open_scan(match, query->vector_field, query->vector, candidates);
     scan.heap_count = query->neighbor_count;
     scan.heap = task_alloc(match->eval, scan.heap_count * sizeof *scan.heap);
     for (uint64_t i = 0; i < scan.heap_count; i++) scan.heap[i] = INFINITY;
@@ -258,9 +320,10 @@ static void scan_neighbors(struct search_match *match, struct buf *documents)
     } else {
         scan_exactly(&scan);
     }
+    return close_scan(&scan);
 }
 
-bool search_nearest_collect(struct search_match *match, uint64_t estimate, struct buf *documents)
+bool search_nearest_collect(struct search_match *match, uint64_t estimate, struct buf *candidates)
 {
     const struct search_query *query = match->query;
     const struct search_index *index = match->index;
@@ -270,14 +333,11 @@ bool search_nearest_collect(struct search_match *match, uint64_t estimate, struc
 
     const struct search_node *range = find_required_range(query);
     if (range != NULL) {
-        struct scan scan = open_scan(match, range->field, range->vector, documents);
+        struct scan scan = open_scan(match, range->field, range->vector, candidates);
         scan.limit = range->radius;
         scan_exactly(&scan);
-        return true;
+        return close_scan(&scan);
     }
-    if (query->vector == NULL || query->neighbor_count == 0 ||
-        query->neighbor_count > index->document_count / 2)
-        return false;
-    scan_neighbors(match, documents);
-    return true;
+    return query->vector != NULL && query->neighbor_count > 0 &&
+           query->neighbor_count <= index->document_count / 2 && scan_neighbors(match, candidates);
 }

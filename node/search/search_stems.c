@@ -4,7 +4,7 @@
 #include "storage/base/check.h"
 
 #define WORD_SIZE_MIN 4u
-#define ROOM_SIZE (2 + 2 * STEMMER_WORD_SIZE_MAX)
+#define ROOM_SIZE SEARCH_STEMS_KEY_SIZE_MAX
 #define ENTRY_OVERHEAD_SIZE 80u
 
 bool search_stems_may_have(const struct schema *schema, struct slice bytes)
@@ -43,23 +43,24 @@ static struct slice key_of(const struct search_index *index, const struct search
     return make_key(term->bytes[0], stem, search_term_text(search_term_bytes(term)), room);
 }
 
-void search_stems_add(struct search_index *index, const struct search_term *term)
+bool search_stems_add(struct search_index *index, const struct search_term *term)
 {
     struct search_stems *stems = &index->stems;
     uint8_t room[ROOM_SIZE];
     if (stems->stemmer == NULL) stems->stemmer = stemmer_create(index->schema.language);
     const struct slice key = key_of(index, term, room);
-    if (key.size == 0) return;
+    if (key.size == 0) return false;
     if (stems->words == NULL) stems->words = keydir_create(index->hash_seed);
     keydir_put(stems->words, key, slice_of(&term, sizeof(void *)), 0, 0, 0, (struct place){0},
                NULL);
+    return true;
 }
 
 void search_stems_remove(struct search_index *index, const struct search_term *term)
 {
     uint8_t room[ROOM_SIZE];
-    const struct slice key = key_of(index, term, room);
-    if (key.size > 0) CHECK(keydir_remove(index->stems.words, key, NULL));
+    if (term->is_inflected)
+        CHECK(keydir_remove(index->stems.words, key_of(index, term, room), NULL));
 }
 
 static uint64_t word_count(const struct search_stems *stems)
@@ -85,27 +86,13 @@ uint64_t search_stems_cost_max(uint64_t count, uint64_t size)
     return count * ENTRY_OVERHEAD_SIZE + 2 * size;
 }
 
-uint64_t search_stems_find(const struct search_index *index, struct slice stem,
-                           const struct keydir_entry **first, struct keydir_cursor *cursor)
+bool search_stems_bounds(struct slice stem, uint8_t room[ROOM_SIZE], struct slice bounds[2])
 {
-    const struct keydir *words = index->stems.words;
-    uint8_t room[ROOM_SIZE];
-    if (words == NULL || stem.size > 1 + STEMMER_WORD_SIZE_MAX) return 0;
-
+    if (stem.size > 1 + STEMMER_WORD_SIZE_MAX) return false;
     /* This byte sorts after all words, because they are UTF-8. */
-    const struct slice end = make_key(stem.data[0], search_term_text(stem), slice_text("\xFF"),
-                                      room);
-    const struct slice prefix = slice_of(end.data, end.size - 1);
-    *first = keydir_seek(words, prefix, cursor);
-    if (*first == NULL || !slice_has_prefix(keydir_entry_key(*first), prefix)) return 0;
-    return keydir_rank(words, end) - keydir_rank(words, prefix);
-}
-
-bool search_stems_is_inflection(const struct search_index *index, const struct search_term *term,
-                                struct slice stem)
-{
-    struct slice own;
-    return find_stem(index, term, &own) && slice_equal(own, search_term_text(stem));
+    bounds[1] = make_key(stem.data[0], search_term_text(stem), slice_text("\xFF"), room);
+    bounds[0] = slice_of(room, bounds[1].size - 1);
+    return true;
 }
 
 void search_stems_check(const struct search_index *index)
@@ -118,6 +105,7 @@ void search_stems_check(const struct search_index *index)
     for (const struct keydir_entry *entry = keydir_seek(index->terms, (struct slice){0}, &cursor);
          entry != NULL; entry = keydir_next(&cursor)) {
         const struct slice key = key_of(index, search_term_of(entry), room);
+        CHECK(search_term_of(entry)->is_inflected == (key.size > 0));
         if (key.size == 0) continue;
         count++;
         CHECK(count <= word_count(&index->stems));

@@ -10,6 +10,8 @@
 #include "node/search/stemmer.h"
 #include "storage/index/keydir.h"
 
+#define SEARCH_STEMS_KEY_SIZE_MAX (2 + 2 * STEMMER_WORD_SIZE_MAX)
+
 struct search_index;
 struct search_term;
 
@@ -20,7 +22,8 @@ struct search_stems {
     struct keydir *words;
 };
 
-void search_stems_add(struct search_index *index, const struct search_term *term);
+/* Returns true if @term is inflected. */
+bool search_stems_add(struct search_index *index, const struct search_term *term);
 void search_stems_remove(struct search_index *index, const struct search_term *term);
 /* Requires that all terms have been removed. */
 void search_stems_close(struct search_stems *stems);
@@ -31,12 +34,10 @@ uint64_t search_stems_cost_max(uint64_t count, uint64_t size);
 /* False if the term with these @bytes cannot be inflected. */
 bool search_stems_may_have(const struct schema *schema, struct slice bytes);
 
-/* In these, @stem has the form of a term. The first returns the number of words that have it, which are the entries
- * from @first on. The second also works for a @term that has left the dictionary. */
-uint64_t search_stems_find(const struct search_index *index, struct slice stem,
-                           const struct keydir_entry **first, struct keydir_cursor *cursor);
-bool search_stems_is_inflection(const struct search_index *index, const struct search_term *term,
-                                struct slice stem);
+/* Sets the inclusive and the exclusive bound of the keys of the words with @stem, which has the form of a term. They
+ * borrow from @room. False if it is too long. */
+bool search_stems_bounds(struct slice stem, uint8_t room[SEARCH_STEMS_KEY_SIZE_MAX],
+                         struct slice bounds[2]);
 
 /* Verifies that exactly the inflected words of the dictionary are listed. */
 void search_stems_check(const struct search_index *index);

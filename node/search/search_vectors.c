@@ -20,7 +20,7 @@ static bool next_vector(struct iterator *at)
 {
     const struct schema *schema = &at->index->schema;
     if (at->document == NULL || at->index->vectors.tables == NULL) return false;
-    for (; at->field < schema->field_count; at->field++, at->offset = 0) {
+    for (; at->field < at->document->field_count; at->field++, at->offset = 0) {
         const struct search_value *value = &at->document->values[at->field];
         if (schema->fields[at->field].kind != SCHEMA_VECTOR || at->offset >= value->size) continue;
         at->table = &at->index->vectors.tables[at->field];
@@ -54,25 +54,32 @@ static uint64_t ensure_row(const struct iterator *at)
 
 /* ---- documents ------------------------------------------------------------------------------- */
 
-static void create_tables(struct search_index *index)
+/* For the fields from @first on. */
+static void create_tables(struct search_index *index, uint32_t first)
 {
     const struct schema *schema = &index->schema;
+    struct search_vectors *vectors = &index->vectors;
     bool has_vectors = false;
     for (uint32_t i = 0; i < schema->field_count; i++)
         has_vectors |= schema->fields[i].kind == SCHEMA_VECTOR;
     if (!has_vectors) return;
 
-    index->vectors.tables = mem_alloc(schema->field_count * sizeof *index->vectors.tables);
-    for (uint32_t i = 0; i < schema->field_count; i++)
-        index->vectors.tables[i] = vector_table_create(schema->fields[i].vector.dimensions,
-                                                       schema->fields[i].is_hnsw);
+    vectors->tables = mem_resize(vectors->tables, schema->field_count * sizeof *vectors->tables);
+    for (uint32_t i = first; i < schema->field_count; i++)
+        vectors->tables[i] = vector_table_create(schema->fields[i].vector.dimensions,
+                                                 schema->fields[i].is_hnsw);
+}
+
+void search_vectors_extend(struct search_index *index, uint32_t first)
+{
+    if (index->vectors.tables != NULL) create_tables(index, first);
 }
 
 void search_vectors_add(const struct document_context *context, struct search_index *index,
                         struct search_document *document)
 {
     struct search_vectors *vectors = &index->vectors;
-    if (vectors->tables == NULL) create_tables(index);
+    if (vectors->tables == NULL) create_tables(index, 0);
     for (struct iterator at = {.index = index, .document = document}; next_vector(&at);) {
         vectors->needed_size += vector_row_size_max(at.table->dimensions);
         document_charge(context, vectors->state != SEARCH_VECTORS_DROPPED ? ensure_row(&at) : 1);
@@ -87,6 +94,7 @@ void search_vectors_remove(const struct document_context *context, struct search
         vectors->needed_size -= vector_row_size_max(at.table->dimensions);
         if (vectors->state != SEARCH_VECTORS_DROPPED && has_row(&at))
             vector_table_remove(at.table, at.vector);
+        vectors->removal_count++;
         document_charge(context, row_units(at.table));
     }
 }
@@ -109,13 +117,13 @@ bool search_vectors_drop(struct search_index *index, uint64_t count)
         vectors->excess_size = size > vectors->needed_size ? size - vectors->needed_size : 0;
     }
     vectors->state = SEARCH_VECTORS_DROPPED;
+    vectors->drop_count++;
     for (uint32_t i = 0; index->vectors.tables != NULL && i < index->schema.field_count; i++) {
         if (!vector_table_free_some(&index->vectors.tables[i], count)) return false;
     }
     return true;
 }
 
-/* Goes downward, because the last slot fills the gap of a removed one: no document moves past the cursor. */
 void search_vectors_fill(struct search_index *index, int64_t units)
 {
     struct search_vectors *vectors = &index->vectors;

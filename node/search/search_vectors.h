@@ -22,9 +22,11 @@ struct search_vectors {
     struct vector_table *tables; /* One for each field; NULL: there never was a vector. */
     enum search_vectors_state state;
     uint32_t
-        unfilled_count;   /* While filling: the documents in the slots below this may lack rows. */
-    uint64_t needed_size; /* About what complete tables take. */
-    uint64_t excess_size; /* What they took beyond that when they were last complete. */
+        unfilled_count;  /* While filling: the documents in the slots below this may lack rows. */
+    uint64_t drop_count; /* A scan that sees this change must end. */
+    uint64_t removal_count; /* Of rows. */
+    uint64_t needed_size;   /* About what complete tables take. */
+    uint64_t excess_size;   /* What they took beyond that when they were last complete. */
 };
 
 /* Call when @document joins or leaves the index. Both may pause. */
@@ -32,10 +34,12 @@ void search_vectors_add(const struct document_context *context, struct search_in
                         struct search_document *document);
 void search_vectors_remove(const struct document_context *context, struct search_index *index,
                            struct search_document *document);
+/* Call when the schema has new fields, from @first on. The tables may move. */
+void search_vectors_extend(struct search_index *index, uint32_t first);
 /* The memory of the tables. */
 uint64_t search_vectors_size(const struct search_index *index);
 
-/* Drops the tables, and frees up to @count blocks of each; 0 if a scan may be paused. True if all are empty. */
+/* Drops the tables, and frees up to @count blocks of each. True if all are empty. */
 bool search_vectors_drop(struct search_index *index, uint64_t count);
 /* Begins or continues to fill tables that were empty, with about @units of work. */
 void search_vectors_fill(struct search_index *index, int64_t units);

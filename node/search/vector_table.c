@@ -107,6 +107,7 @@ static void compute_mean(struct vector_table *table)
         memcpy(table->means, old, size);
     } else {
         table->outdated_count = block_count(table) * VECTOR_BLOCK_ROWS;
+        table->mean_count++;
     }
 }
 

@@ -34,6 +34,7 @@ struct vector_table {
      * refer to the previous mean, which follows the current one here. */
     float *means;
     uint32_t outdated_count;
+    uint32_t mean_count;   /* The number of the current mean. */
     uint32_t insert_count; /* Since the mean was computed. */
 };
 

@@ -1,5 +1,5 @@
 /* fuzz_checkpoint.c - the documents of an index checkpoint, as if its checksum were right. The input is XORed onto
- * valid ones, since their layout depends on the build. Whatever is accepted must leave the index consistent. */
+ * valid ones. Whatever is accepted must leave the index consistent. */
 #include "node/search/checkpoint_format.h"
 #include "node/search/extract.h"
 #include "node/search/stop_words.h"
@@ -28,7 +28,8 @@ static void close_index(struct search_index *index)
     for (uint32_t i = 0; i < index->slot_count; i++) {
         const struct search_document *document = index->slots[i].document;
         if (document == NULL) continue;
-        stop_words_unpack(search_stop_words_of(document, 0), index->schema.stop_word_count, &list);
+        stop_words_unpack(search_stop_words_of(document, document->values),
+                          index->schema.stop_word_count, &list);
     }
     buf_close(&list);
     CHECK(search_index_free_some(index, UINT64_MAX));
@@ -49,7 +50,7 @@ static void encode(const struct document_context *context, const struct schema *
         for (uint32_t field = 0; field < 3; field++)
             extract_hash_field(&extract, field, slice_text(documents[i][1 + field]), i % 2);
         search_index_put(context, &index, search_index_entry(&index, key), draft, false);
-        checkpoint_encode(&stream, search_index_find(&index, key), out);
+        checkpoint_encode(&stream, &index, search_index_find(&index, key), out);
     }
     buf_close(&stream.terms);
     close_index(&index);

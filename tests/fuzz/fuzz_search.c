@@ -44,11 +44,11 @@ static void check_schema(const struct document_context *context, const struct sc
     for (uint32_t i = 0; i < 3 && extract.failure == NULL; i++) {
         search_index_queue(&index, slice_text("key"));
         search_index_put(context, &index, search_index_take(&index), i < 2 ? &draft : NULL, false);
-        search_stems_check(&index);
+        search_index_check(&index, false);
     }
     CHECK(index.size == 0);
     CHECK(index.posting_count == 0);
-    while (index.history.count > 0) search_history_drop(&index.history);
+    while (index.history.count > 0) search_index_drop_change(&index);
     CHECK(search_index_free_some(&index, 1));
     keydir_destroy(index.terms);
     search_draft_close(&draft);

@@ -484,7 +484,7 @@ static void search_during_swap(bool takes_locks, const char *expected)
     ask("SWAPDB 0 1");
     add_many(400);
     EXPECT_TEXT(ask("FT.SEARCH i all LIMIT 0 0"), "400");
-    node.config.slice_units = 100;
+    node.config.slice_units = 30;
 
     node.disk.latency_min = node.disk.latency_max = 20;
     send_as(1, "SET earlier 1");
