@@ -252,6 +252,13 @@ static bool add_score_field(const struct document_context *context, struct schem
 
 /* ---- options --------------------------------------------------------------------------------- */
 
+static uint8_t filter_bit(struct slice word)
+{
+    return word.size > 0
+               ? (uint8_t)(word.data[0] * 31u + word.data[word.size - 1] * 7u + word.size * 59u)
+               : 0;
+}
+
 static void use_default_stop_words(const struct document_context *context, struct schema *schema)
 {
     struct slice text = slice_text(DEFAULT_STOP_WORDS);
@@ -339,6 +346,10 @@ bool schema_parse(const struct document_context *context, struct slice stored,
         schema->prefix_count = 1;
     }
     if (!schema->has_own_stop_words) use_default_stop_words(context, schema);
+    for (uint32_t i = 0; i < schema->stop_word_count; i++) {
+        const uint8_t bit = filter_bit(schema->stop_words[i]);
+        schema->stop_word_filter[bit / 64] |= UINT64_C(1) << bit % 64;
+    }
     /* A field takes at least two arguments, and one more may fail or be the score. */
     const uint64_t capacity = arguments.left / 2 < SCHEMA_FIELDS_MAX ? arguments.left / 2 + 1
                                                                      : SCHEMA_FIELDS_MAX;
@@ -377,6 +388,8 @@ bool schema_covers(const struct schema *schema, struct slice key)
 
 bool schema_find_stop_word(const struct schema *schema, struct slice word, uint32_t *number)
 {
+    const uint8_t bit = filter_bit(word);
+    if ((schema->stop_word_filter[bit / 64] >> bit % 64 & 1) == 0) return false;
     if (schema->stop_word_count > DEFAULT_STOP_WORD_COUNT) {
         const struct slice *found = bsearch(&word, schema->stop_words, schema->stop_word_count,
                                             sizeof word, words_compare);

@@ -84,6 +84,7 @@ struct schema {
     uint32_t hints;                           /* A bit for each enum schema_hint. */
     struct slice *stop_words;                 /* Case-folded, and sorted. */
     uint32_t stop_word_count;
+    uint64_t stop_word_filter[4]; /* A Bloom filter, which rules out most other words. */
     bool has_own_stop_words;
     double score;
     /* Where a key has its own score; empty: nowhere. It is indexed as an additional last field, without a name. */

@@ -116,8 +116,7 @@ static bool is_visible(const struct search *search, struct visibility visibility
         task_work(eval, 1 + steps / WORK_STEPS_PER_UNIT);
         if (is_hidden) return false;
     }
-    return (document->expiry_ms | document->field_dues[0] | document->field_dues[1]) == 0 ||
-           is_alive(eval, document);
+    return !search_has_ttl(document) || is_alive(eval, document);
 }
 
 static bool is_visible_to(const void *search, const struct search_document *document)
@@ -181,6 +180,8 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
     if (request->needs_scores) search_match_use_statistics(&match, statistics);
     match.is_visible = is_visible_to;
     match.owner = search;
+    match.is_all_visible = !visibility.has_foreign_keys && !visibility.is_restricted;
+    match.score_min = search_rows_score_min(rows);
     search_match_begin(&match);
     bool passes = false;
     for (const struct search_document *document;
@@ -199,7 +200,9 @@ void search_select(struct search *search, const uint64_t *statistics, struct sea
                                  .distance = distance,
                                  .document = document};
         search_load_match(search, rows, &row);
+        match.score_min = search_rows_score_min(rows);
     }
+    rows->total += match.counted_count;
 }
 
 void search_delete_documents(struct search *search)

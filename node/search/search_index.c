@@ -105,6 +105,7 @@ static void count_document(struct search_index *index, const struct search_docum
     index->partial_count += factor *
                             (document->field_count < schema_declared_count(&index->schema));
     index->field_ttl_count += factor * search_has_field_ttl(document);
+    index->ttl_count += factor * search_has_ttl(document);
     index->extra_size += factor * search_document_extra_size(&index->schema, document);
     for (uint32_t field = 0; field < document->field_count; field++)
         index->occurrence_counts[field] += factor * document->values[field].count;

@@ -109,7 +109,8 @@ struct search_index {
     uint64_t document_count, failure_count, word_count, posting_count;
     uint64_t occurrence_counts[SCHEMA_FIELDS_MAX];
     uint64_t partial_count;   /* The documents that lack fields. */
-    uint64_t field_ttl_count; /* Those with a field that expires. */
+    uint64_t field_ttl_count; /* Those with a field that expires, */
+    uint64_t ttl_count;       /* and those with that or a key that does. */
     uint64_t size;            /* Without the dictionary, the tables and the history. */
     uint64_t extra_size;      /* The part of it from search_document_extra_size(). */
     bool counts_as_0_5; /* Costs are those in that release: see search_index_rollback_size(). */
@@ -180,6 +181,10 @@ static inline struct slice search_stop_words_of(const struct search_document *do
 static inline bool search_has_field_ttl(const struct search_document *document)
 {
     return (document->field_dues[0] | document->field_dues[1]) != 0;
+}
+static inline bool search_has_ttl(const struct search_document *document)
+{
+    return document->expiry_ms != 0 || search_has_field_ttl(document);
 }
 static inline uint64_t search_document_size(const struct search_document *document)
 {

@@ -6,7 +6,7 @@
 /* What the counters of an index must be. */
 struct totals {
     uint64_t document_count, word_count, posting_count;
-    uint64_t size, extra_size, partial_count, field_ttl_count;
+    uint64_t size, extra_size, partial_count, field_ttl_count, ttl_count;
     uint64_t occurrence_counts[SCHEMA_FIELDS_MAX];
 };
 
@@ -127,6 +127,7 @@ static void check_document(const struct search_index *index, const struct search
     totals->word_count += document->word_count;
     totals->partial_count += document->field_count < schema_declared_count(&index->schema);
     totals->field_ttl_count += search_has_field_ttl(document);
+    totals->ttl_count += search_has_ttl(document);
     totals->size += SEARCH_ALLOCATION_SIZE + search_document_size(document);
 }
 
@@ -193,6 +194,7 @@ void search_index_check(const struct search_index *index, bool is_being_changed)
     CHECK(index->extra_size == totals.extra_size);
     CHECK(index->partial_count == totals.partial_count);
     CHECK(index->field_ttl_count == totals.field_ttl_count);
+    CHECK(index->ttl_count == totals.ttl_count);
     CHECK(memcmp(index->occurrence_counts, totals.occurrence_counts,
                  sizeof totals.occurrence_counts) == 0);
 }

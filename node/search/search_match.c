@@ -164,11 +164,25 @@ static inline __attribute__((always_inline)) void prefetch(const struct search_m
     if (near == NULL) return;
     /* KNN needs few of the keys. */
     if (match->query->vector == NULL) __builtin_prefetch(search_document_key(near).data);
-    if (match->test == SEARCH_TEST_NONE) return;
     const uint8_t *rest = (const uint8_t *)near + search_data_end(near);
     const uint64_t size = near->occurrence_count * sizeof(uint32_t);
+    if (match->query->scorer == SEARCH_TFIDF) __builtin_prefetch(rest);
+    if (match->test == SEARCH_TEST_NONE) return;
     for (uint64_t at = 0; at <= size && at < PREFETCH_SIZE; at += CACHE_LINE_SIZE)
         __builtin_prefetch(rest + at);
+}
+
+/* For a candidate that a window has scored. The spread takes a pass over the document, but can only lower the score. */
+static bool complete_test(struct search_match *match, struct search_candidate candidate)
+{
+    if (match->test == SEARCH_TEST_DEFERRED &&
+        !search_match_test_deferred(match, candidate.document))
+        return false;
+    match->score = search_match_score(match, candidate.document, candidate.sum);
+    if (match->score == 0 || !search_match_uses_spread(match)) return true;
+    if (match->score >= match->score_min) return search_match_test(match, candidate.document);
+    match->score = 0;
+    return true;
 }
 
 const struct search_document *search_match_next(struct search_match *match, bool *passes)
@@ -183,11 +197,8 @@ const struct search_document *search_match_next(struct search_match *match, bool
     match->distance = NAN;
 
     /* Postings know nothing of the expiry of fields. */
-    if (match->test == SEARCH_TEST_ALL || search_has_expired_fields(match->eval, document)) {
-        *passes = search_match_test(match, document);
-    } else {
-        *passes = match->test == SEARCH_TEST_NONE || search_match_test_deferred(match, document);
-        match->score = *passes ? search_match_score(match, document, candidate.sum) : 0;
-    }
+    *passes = match->test == SEARCH_TEST_ALL || search_has_expired_fields(match->eval, document)
+                  ? search_match_test(match, document)
+                  : complete_test(match, candidate);
     return document;
 }

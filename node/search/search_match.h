@@ -34,8 +34,12 @@ struct search_match {
     /* Set by the caller of search_match_begin(): false if the search will skip @document. */
     bool (*is_visible)(const void *owner, const struct search_document *document);
     const void *owner;
-    double average_length; /* 0: scores are not wanted. */
-    bool needs_positions;  /* For a proximity or a spread. */
+    bool is_all_visible; /* That is true for all documents without a TTL. */
+    /* The caller may raise this: it only counts the matches with a lower score, and that may then be given as 0. */
+    double score_min;
+    uint64_t counted_count; /* Such matches that were not returned. */
+    double average_length;  /* 0: scores are not wanted. */
+    bool needs_positions;   /* For a proximity or a spread. */
     /* The changes that it has seen. */
     uint64_t followed_position;
     struct buf *changed_slots;    /* A bitmap. */

@@ -23,6 +23,7 @@
 #define STEPS_PER_DOCUMENT 16u /* Likewise. */
 #define CHARGE_STEPS (UINT64_C(32) * STEPS_PER_UNIT)
 #define WALK_BATCH 64u
+#define FEW_IDS_MAX 8u
 #define BM25_K1 1.2
 #define BM25_B 0.75
 
@@ -86,6 +87,9 @@ struct search_tester {
     /* The first binding for each hash of an id. */
     uint32_t *buckets;
     uint32_t mask;
+    /* All ids that the pass looks for, unless there are too many. */
+    uint32_t few_ids[FEW_IDS_MAX];
+    uint32_t id_count;
     uint64_t
         planned_size; /* That of search_match.bindings and search_match.deferred at its creation. */
 };
@@ -241,8 +245,10 @@ static inline bool search_takes_best(const struct search_match *match,
     return node->kind == SEARCH_OR && match->query->scorer == SEARCH_DISMAX && !node->joins_fields;
 }
 
-/* The final score of a @document that has passed the filter with the score @sum. */
-double search_match_score(struct search_match *match, const struct search_document *document,
+/* The score of a @document that has passed the filter with the score @sum, before it is divided by the spread. The
+ * document may be NULL unless the next function returns true. */
+double search_match_score(const struct search_match *match, const struct search_document *document,
                           double sum);
+bool search_match_scores_documents(const struct search_match *match);
 
 #endif

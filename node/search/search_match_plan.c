@@ -107,7 +107,6 @@ static bool adds_score(const struct search_match *match, uint32_t at)
 static enum search_test choose_test(struct search_match *match)
 {
     const struct search_node *nodes = match->query->nodes;
-    if (search_match_uses_spread(match)) return SEARCH_TEST_ALL;
     for (uint32_t at = match->query->node_count; at-- > 0;) {
         const struct search_step *step = &match->steps[at];
         if (nodes[at].kind == SEARCH_AND && !search_has_proximity(&nodes[at])) continue;

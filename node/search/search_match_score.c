@@ -168,7 +168,13 @@ static double document_score(const struct search_match *match,
     return score;
 }
 
-double search_match_score(struct search_match *match, const struct search_document *document,
+bool search_match_scores_documents(const struct search_match *match)
+{
+    return match->index->schema.score_field.size > 0 || match->query->scorer == SEARCH_TFIDF ||
+           match->query->scorer == SEARCH_TFIDF_DOCNORM;
+}
+
+double search_match_score(const struct search_match *match, const struct search_document *document,
                           double sum)
 {
     const enum search_scorer scorer = match->query->scorer;
@@ -182,7 +188,6 @@ double search_match_score(struct search_match *match, const struct search_docume
     if (scorer == SEARCH_TFIDF && document->word_count > 0)
         score /= *search_greatest_frequency(document);
     if (scorer == SEARCH_TFIDF_DOCNORM && document->word_count > 0) score /= document->word_count;
-    if (search_match_uses_spread(match)) score /= search_match_spread(match);
     /* Huge weights can give infinity times zero. */
     return score > 0 ? score : 0;
 }

@@ -12,18 +12,26 @@
 #define SPARSE_BUCKETS_MAX                                                                         \
     65536u /* Beyond this, few cache misses matter more than few collisions. */
 #define BUCKETS_PER_BINDING 32u
+#define GROUP_COUNT 16u  /* Of occurrences in four vectors. */
 #define CHUNK_COUNT 256u /* Of occurrences. */
 
 /* ---- bindings by id -------------------------------------------------------------------------- */
 
+static void note_id(struct search_tester *tester, uint32_t id)
+{
+    if (tester->id_count < FEW_IDS_MAX) tester->few_ids[tester->id_count] = id;
+    tester->id_count++;
+}
+
 static void hash_leaf(struct search_match *match, uint32_t at)
 {
-    const struct search_tester *tester = match->tester;
+    struct search_tester *tester = match->tester;
     const struct search_step *step = &match->steps[at];
     for (uint32_t i = 0; i < step->binding_count; i++) {
         struct search_binding *binding = search_binding_at(match, step->first_binding + i);
         binding->next_hashed = tester->buckets[binding->id & tester->mask];
         tester->buckets[binding->id & tester->mask] = step->first_binding + i + 1;
+        note_id(tester, binding->id);
         charge(match, 2);
         if (match->query->nodes[at].kind == SEARCH_PHRASE) return;
     }
@@ -56,6 +64,7 @@ static NOINLINE void create_tester(struct search_match *match)
         .mask = (uint32_t)(bucket_count - 1),
         .planned_size = match->bindings->size + match->deferred->size};
     match->tester = tester;
+    if (match->needs_positions) note_id(tester, SEARCH_GAP);
     for (uint32_t at = 0; at < node_count; at++) hash_leaf(match, at);
     note_fields(match, node_count - 1, tester->fields[SEARCH_TEST_ALL]);
     for (uint64_t at = 0; at < match->deferred->size; at += sizeof(uint32_t))
@@ -148,23 +157,57 @@ static void visit(struct search_match *match, struct text *text, uint32_t place)
     }
 }
 
-/* The first loop has no branch, which most occurrences would mispredict around a hit. */
+/* Lists the places from @first to @end that may have a bound term or a gap. It has no branch to mispredict. */
+static uint32_t find_hashed(const struct search_tester *tester, const uint32_t *ids, uint32_t first,
+                            uint32_t end, uint16_t *places)
+{
+    const uint32_t *buckets = tester->buckets;
+    const uint32_t mask = tester->mask;
+    uint32_t count = 0;
+    for (uint32_t i = first; i < end; i++) {
+        places[count] = (uint16_t)i;
+        count += (buckets[ids[i] & mask] != 0) | (ids[i] == SEARCH_GAP);
+    }
+    return count;
+}
+
+typedef uint32_t lanes __attribute__((vector_size(16), aligned(4)));
+
+/* The same for a few terms, which vector instructions compare faster. Each lane collects the bits of its places. */
+static uint32_t find_few(const struct search_tester *tester, const uint32_t *ids, uint32_t end,
+                         uint16_t *places)
+{
+    uint32_t count = 0;
+    uint32_t first = 0;
+    for (; first + GROUP_COUNT <= end; first += GROUP_COUNT) {
+        const lanes *group = (const void *)(ids + first);
+        lanes found = {0};
+        for (uint32_t i = 0; i < tester->id_count; i++) {
+            const uint32_t id = tester->few_ids[i];
+            found |= ((lanes)(group[0] == id) & (lanes){1, 2, 4, 8}) |
+                     ((lanes)(group[1] == id) & (lanes){1, 2, 4, 8} << 4) |
+                     ((lanes)(group[2] == id) & (lanes){1, 2, 4, 8} << 8) |
+                     ((lanes)(group[3] == id) & (lanes){1, 2, 4, 8} << 12);
+        }
+        for (uint32_t bits = found[0] | found[1] | found[2] | found[3]; bits != 0; bits &= bits - 1)
+            places[count++] = (uint16_t)(first + (uint32_t)__builtin_ctz(bits));
+    }
+    return count + find_hashed(tester, ids, first, end, places + count);
+}
+
 static void scan_field(struct search_match *match, struct text *text)
 {
-    const uint32_t *buckets = match->tester->buckets;
-    const uint32_t mask = match->tester->mask;
+    const struct search_tester *tester = match->tester;
+    const bool has_few = tester->id_count <= FEW_IDS_MAX;
     const uint32_t count = text->value->count;
     for (uint32_t first = 0; first < count; first += CHUNK_COUNT) {
         const uint32_t *ids = text->ids + first;
         const uint32_t end = count - first < CHUNK_COUNT ? count - first : CHUNK_COUNT;
         uint16_t places[CHUNK_COUNT];
-        uint32_t place_count = 0;
-        for (uint32_t i = 0; i < end; i++) {
-            places[place_count] = (uint16_t)i;
-            place_count += (buckets[ids[i] & mask] != 0) | (ids[i] == SEARCH_GAP);
-        }
+        const uint32_t place_count = has_few ? find_few(tester, ids, end, places)
+                                             : find_hashed(tester, ids, 0, end, places);
         for (uint32_t i = 0; i < place_count; i++) visit(match, text, first + places[i]);
-        charge(match, 1 + end / 2);
+        charge(match, 1 + end / (has_few ? 8 : 2));
     }
 }
 
@@ -305,6 +348,8 @@ bool search_match_test(struct search_match *match, const struct search_document 
     scan(match, document, tester->fields[SEARCH_TEST_ALL]);
     const bool passes = test_subtree(match, document, root);
     match->score = passes ? search_match_score(match, document, tester->outcomes[root].score) : 0;
+    if (match->score > 0 && search_match_uses_spread(match))
+        match->score /= search_match_spread(match);
     return passes;
 }
 

@@ -136,7 +136,7 @@ static void announce_work(const struct search_match *match)
     const uint64_t estimate = match->steps[match->query->node_count - 1].estimate;
     const uint64_t count = estimate < match->index->document_count ? estimate
                                                                    : match->index->document_count;
-    task_expect(match->eval, count * STEPS_PER_DOCUMENT / STEPS_PER_UNIT);
+    task_expect(match->eval, count * (STEPS_PER_SCORE + 2) / STEPS_PER_UNIT);
 }
 
 static void allocate_stack(struct search_match *match, struct search_window *window)
@@ -449,11 +449,21 @@ static bool distribute(struct search_match *match)
     return has_source;
 }
 
+/* True if a match with a low score can be counted without reading its document. */
+static bool may_count(const struct search_match *match)
+{
+    return match->window->test == SEARCH_TEST_NONE && match->score_min > 0 &&
+           match->is_all_visible && match->index->ttl_count == 0 &&
+           !search_match_scores_documents(match);
+}
+
 /* Does not pause, so each document is either taken from its slot or found in the history. */
 static void collect(struct search_match *match)
 {
     const struct search_window *window = match->window;
     const struct operand *result = window->stack;
+    const bool counts = may_count(match);
+    const uint64_t counted_count = match->counted_count;
     uint64_t count = 0;
     search_match_follow(match);
     match->next_slot = window_end(window);
@@ -461,10 +471,16 @@ static void collect(struct search_match *match)
     {
         const uint32_t slot = window->base + (uint32_t)offset;
         if (slot >= match->index->slot_count || search_match_is_changed(match, slot)) continue;
-        window->candidates[count] = (struct search_candidate){
-            match->index->slots[slot].document, result->has_scores ? result->scores[offset] : 0};
-        count += window->candidates[count].document != NULL;
+        const struct search_candidate candidate = {match->index->slots[slot].document,
+                                                   result->has_scores ? result->scores[offset] : 0};
+        if (candidate.document == NULL) continue;
+        if (counts && search_match_score(match, NULL, candidate.sum) < match->score_min) {
+            match->counted_count++;
+        } else {
+            window->candidates[count++] = candidate;
+        }
     }
+    match->steps_done += 2 * (match->counted_count - counted_count);
     match->candidates = window->candidates;
     match->candidate_count = count;
     match->test = window->test;

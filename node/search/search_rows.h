@@ -12,6 +12,8 @@
 #ifndef KV_SEARCH_SEARCH_ROWS_H
 #define KV_SEARCH_SEARCH_ROWS_H
 
+#include <math.h>
+
 #include "node/search/reusable.h"
 #include "node/search/search_request.h"
 
@@ -53,6 +55,15 @@ void search_rows_offer(struct search_rows *rows, const struct search_row *row);
 static inline bool search_rows_may_be_near(const struct search_rows *rows, double distance)
 {
     return rows->count < rows->capacity || (rows->count > 0 && distance <= rows->rows[0].distance);
+}
+/* A row with a lower score is only counted. */
+static inline double search_rows_score_min(const struct search_rows *rows)
+{
+    const struct search_request *request = rows->request;
+    if (request->runs_head || request->query.vector != NULL || rows->count < rows->capacity)
+        return 0;
+    if (rows->capacity == 0) return INFINITY;
+    return request->is_sorted ? 0 : rows->rows[0].score;
 }
 
 void search_rows_put_row(const struct search_rows *rows, const struct search_row *row,

@@ -1,5 +1,7 @@
 /* Index checkpoints: a restart gives the same results, whatever the file holds. */
 #include "node/search/checkpoint.h"
+#include "node/search/indexer.h"
+#include "storage/base/hash.h"
 #include "tests/node/search_fixture.h"
 
 #define COUNT 800u
@@ -189,5 +191,36 @@ TEST(search_checkpoint, the_file_goes_with_its_keys_or_the_disk_space)
     fixture_restart(&node);
     fixture_run(&node, 200);
     EXPECT_TEXT(file_name(), "");
+    fixture_close(&node);
+}
+
+/* Later builds load the files of this one. If this fails, raise CHECKPOINT_VERSION, and then replace the hash. */
+TEST(search_checkpoint, the_format_changes_only_with_its_version)
+{
+    struct checkpoint_stream stream = {0};
+    struct buf bytes = {0};
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE h PREFIX 1 h SCORE_FIELD s SCHEMA t TEXT SORTABLE g TAG n NUMERIC p GEO "
+        "v VECTOR FLAT 6 TYPE INT8 DIM 3 DISTANCE_METRIC COSINE");
+    ask("FT.CREATE j ON JSON PREFIX 1 j SCHEMA $.t[*] AS t TEXT $..g AS g TAG");
+    ask("HSET h t \"The Stra\xC3\x9F"
+        "e of l\xE2\x80\x99\xC3\x89t\xC3\xA9, covid\\\\-19 a_b 3.5\" g ' A, b c,' n -1e3 p "
+        "13.4,52.5 "
+        "v abc s 0.5");
+    ask("JSON.SET j $ '{\"t\": [\"it is\", \"\", \"%01100d\"], \"g\": true, \"x\": {\"g\": "
+        "\"A,b\"}}'",
+        7);
+    fixture_run(&node, 10);
+    for (const struct indexer_index *index = NULL; (index = indexer_next(node.core, index));) {
+        struct search_document *document = index->contents.slots[0].document;
+        const uint64_t revision = document->revision;
+        document->revision = 1;
+        checkpoint_encode(&stream, &index->contents, document, &bytes);
+        document->revision = revision;
+    }
+    EXPECT_EQ(CHECKPOINT_VERSION, 4);
+    EXPECT_EQ(hash64(bytes.data, bytes.size), 0xA93EFDF88F995118);
+    buf_close(&bytes);
+    buf_close(&stream.terms);
     fixture_close(&node);
 }
