@@ -40,7 +40,7 @@ MUTANTS = [
     (
         "invariants, search: a replaced document still counts toward the memory limit",
         "node/search/search_index.c",
-        "discount(index, size_of(replaced));",
+        "if (replaced != NULL) discount(index, search_document_size(replaced));",
         "",
         SEEDS,
         "search_index_check",

@@ -30,7 +30,7 @@ MUTANTS = [
     ("races, search, expiry: it is no change", SEARCH,
      "if (search->has_expired_match) return false;", "", SEEDS),
     ("races, search, old versions: they are not tested", "node/search/search_match.c",
-     "if (may_have_passed(match, search_history_at(history, at)->removed)) return true;", "", SEEDS),
+     "if (may_have_passed(match, change.removed)) return true;", "", SEEDS),
     ("races, search, slot coverage: the replies need not have every slot", "node/sharding/router/router_round.c",
      " && slot_count == SLOT_COUNT", "", SEEDS),
     ("races, snapshot: ranks include later elements", "node/engine/order.c",

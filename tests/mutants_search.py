@@ -1,7 +1,9 @@
-"""Bugs in the memory accounting, checkpoints and vector scans of search. The format is that of mutants.py."""
+"""Bugs in the memory accounting, checkpoints, postings, backfills and vector scans of search. The format is that of mutants.py."""
 
 ADMISSION = ["test_search_admission"]
 CHECKPOINT = ["test_search_checkpoint"]
+BACKFILL = ["test_search_backfill"]
+MATCH = ["test_search_match"]
 VECTORS = ["test_search_vectors"]
 
 MUTANTS = [
@@ -39,5 +41,82 @@ MUTANTS = [
         " || !match->is_visible(match->owner, document)",
         "",
         VECTORS,
+    ),
+    (
+        "index: a collected document is also taken from the history",
+        "node/search/search_match.c",
+        " && change->slot >= match->next_slot",
+        "",
+        MATCH,
+    ),
+    (
+        "index: statistics include later postings",
+        "node/search/search_match_score.c",
+        "    undo_deltas(match, statistics);\n",
+        "    if (false) undo_deltas(match, statistics);\n",
+        MATCH,
+    ),
+    (
+        "index: a delta after its term was counted is undone",
+        "node/search/search_match_score.c",
+        " && position < binding->delta_position",
+        "",
+        MATCH,
+    ),
+    (
+        "index: a walk keeps its cursor across a change",
+        "node/search/search_match_terms.c",
+        "walk->version != match->index->table.version",
+        "false",
+        MATCH,
+    ),
+    (
+        "index: a scan keeps a neighbor that has been replaced",
+        "node/search/search_nearest.c",
+        "match->replaced->size == 0 ||",
+        "true ||",
+        MATCH,
+    ),
+    (
+        "index: a scan ignores that its table was dropped",
+        "node/search/search_nearest.c",
+        "    if (match->index->vectors.drop_count != scan->drop_count) return false;\n",
+        "",
+        MATCH,
+    ),
+    (
+        "index: a negation ignores expired fields",
+        "node/search/search_match_plan.c",
+        "match->index->field_ttl_count > 0",
+        "false",
+        MATCH,
+    ),
+    (
+        "index: a search stops the indexer",
+        "node/search/indexer_snapshots.c",
+        "job_pin(job, hold);",
+        "job_pin(job, index);",
+        MATCH,
+    ),
+    (
+        "index: a backfill frees the documents of a running search",
+        "node/search/indexer_snapshots.c",
+        "first_later < held ? first_later : held",
+        "first_later + 0 * held",
+        BACKFILL,
+    ),
+    (
+        "index: a search of a new field does not wait",
+        "node/search/search_access.c",
+        "search->field_count > index->backfill.complete_count",
+        "search->field_count > UINT8_MAX + index->backfill.complete_count",
+        BACKFILL,
+    ),
+    (
+        "index: a backfill takes the memory of writes",
+        "node/search/indexer_memory.c",
+        "if (indexer->is_backfilling)",
+        "if (false)",
+        BACKFILL,
     ),
 ]

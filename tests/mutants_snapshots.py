@@ -41,15 +41,15 @@ MUTANTS = [
     ),
     (
         "snapshot: a search finds later documents",
-        "node/search/search_match.c",
-        " && document->revision <= match->revision",
+        "node/search/search_match_window.c",
+        " || search_match_is_changed(match, slot)",
         "",
         UNIT,
     ),
     (
         "validated search: the old version of a document is not tested",
         "node/search/search_match.c",
-        "        if (may_have_passed(match, search_history_at(history, at)->removed)) return true;\n",
+        "        if (may_have_passed(match, change.removed)) return true;\n",
         "",
         SCENARIOS,
     ),

@@ -6,7 +6,7 @@
  *   counts       for each new term: u32 1 + its first occurrence, u32 the number of its documents; and then u32 0
  *
  * New terms get their numbers at the end of their document. Every prefix of the chunks is valid. The first checksum
- * is seeded with CHECKPOINT_VERSION and the version of Unicode, so a build accepts only the files that it would write. */
+ * is seeded with CHECKPOINT_VERSION and the version of Unicode, so a build accepts only files of its own format. */
 #ifndef KV_SEARCH_CHECKPOINT_FORMAT_H
 #define KV_SEARCH_CHECKPOINT_FORMAT_H
 
