@@ -116,7 +116,7 @@ static void load_document(struct indexer *indexer, struct indexer_index *index, 
 /* Reservations are released only after the load. */
 static bool starves_writes(const struct shard *shard)
 {
-    return shard->was_ready && shard->memory.search_reserved_size > 3 * memory_search_window(shard);
+    return shard->was_ready && memory_search_reserved(shard) > 3 * memory_search_window(shard);
 }
 
 void checkpoint_load_step(struct indexer *indexer, struct indexer_index *index)

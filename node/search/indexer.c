@@ -677,7 +677,7 @@ NOINLINE void indexer_turn(struct core *core)
     is_behind |= indexer_fit_vectors(indexer);
     checkpoint_turn(indexer);
     store_changes(shard->store)->is_due = is_behind || shard->eviction.awaits_indexer ||
-                                          shard->memory.search_reserved_size > 0 ||
+                                          memory_search_reserved(shard) > 0 ||
                                           indexer->writer.stage != CHECKPOINT_IDLE ||
                                           !list_empty(&indexer->retired);
 }

@@ -80,7 +80,7 @@ static void check_idle(const struct indexer *indexer, const struct store_changes
 
     /* Writes would wait forever, or be rejected, near the memory limit. */
     CHECK(!shard->memory.is_search_stalled);
-    CHECK(shard->memory.search_reserved_size == 0);
+    CHECK(memory_search_reserved(shard) == 0);
     CHECK(shard->memory.search_rebuild_size == 0);
 
     uint32_t spaces = 0;

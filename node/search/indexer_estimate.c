@@ -242,7 +242,7 @@ static uint64_t estimate_in(struct indexer *indexer, const struct indexer_index 
     const uint64_t rough = rough_bound(&estimate);
     const uint64_t window = memory_search_window(shard);
     if (growth->search_size + rough <= window / ROUGH_SHARE &&
-        shard->memory.search_reserved_size <= window && !memory_is_full(shard))
+        memory_search_reserved(shard) <= window && !memory_is_full(shard))
         return rough;
     const uint64_t close = try_close_bound(&estimate);
     arena_close(&estimate.arena, &shard->jobs.to_free);

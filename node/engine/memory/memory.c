@@ -184,6 +184,11 @@ void memory_reserve_for_search(struct shard *shard, uint64_t size)
     store_changes(shard->store)->is_due = true;
 }
 
+uint64_t memory_search_reserved(const struct shard *shard)
+{
+    return shard->memory.search_reserved_size;
+}
+
 uint64_t memory_search_window(const struct shard *shard)
 {
     const uint64_t limit = memory_index_limit(shard);

@@ -98,6 +98,8 @@ uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size);
 uint64_t memory_promised(const struct shard *shard, struct slice id);
 /* Holds @size admitted bytes until the search indexes have followed the open batch. */
 void memory_reserve_for_search(struct shard *shard, uint64_t size);
+/* The sum of those reservations. */
+uint64_t memory_search_reserved(const struct shard *shard);
 /* Writes wait while more than this is reserved, so that high estimates do not reject them. */
 uint64_t memory_search_window(const struct shard *shard);
 /* The most that keys and search indexes may take on this node. Its margin absorbs the errors of estimates. */

@@ -145,8 +145,7 @@ static void reserve_for_search(struct shard *shard, const struct effect *effect)
 {
     struct growth growth = {0};
     const uint64_t window = memory_search_window(shard);
-    if (shard->memory.estimate_search == NULL || shard->memory.search_reserved_size > window)
-        return;
+    if (shard->memory.estimate_search == NULL || memory_search_reserved(shard) > window) return;
     shard->memory.estimate_search(shard, effect, &growth);
     memory_reserve_for_search(shard,
                               growth.search_size <= window ? growth.search_size : window + 1);
