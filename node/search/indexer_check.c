@@ -81,7 +81,7 @@ static void check_idle(const struct indexer *indexer, const struct store_changes
     /* Writes would wait forever, or be rejected, near the memory limit. */
     CHECK(!shard->memory.is_search_stalled);
     CHECK(memory_search_reserved(shard) == 0);
-    CHECK(shard->memory.search_rebuild_size == 0);
+    CHECK(shard->memory.promised_sizes[PROMISE_REBUILD] == 0);
 
     uint32_t spaces = 0;
     uint64_t size = 0;

@@ -50,8 +50,7 @@ struct indexer {
     uint64_t definitions_ms; /* When to read an unreadable definition again; 0: there is none. */
     uint64_t caught_up_turn;
     struct indexer_fence fences[INDEXER_FENCES];
-    /* The part of memory.search_reserved_size for the writes up to that batch. */
-    uint64_t round_size, round_batch;
+    uint64_t round_batch; /* The last one of the reservations that await their fence. */
     struct indexer_estimate estimate;
     struct buf counted_hashes; /* For struct search_counted, */
     uint64_t counted_seed;     /* with the last seed. */

@@ -8,6 +8,9 @@
 #include "storage/store_past.h"
 
 #define EXEMPT_SHARE 16u
+/* The ids of promises. The first is for the writes up to indexer.round_batch. */
+#define ROUND_ID "indexing round"
+#define REBUILD_ID "index rebuild"
 
 bool indexer_counts_all(const struct indexer *indexer, const struct indexer_index *index)
 {
@@ -106,18 +109,18 @@ static void follow_eviction(struct indexer *indexer)
 static void release_reservations(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
-    struct memory *memory = &shard->memory;
-    while (memory->search_reserved_size > 0) {
-        if (indexer->round_size == 0) {
-            indexer->round_size = memory->search_reserved_size;
+    const struct slice round = slice_text(ROUND_ID);
+    while (memory_search_reserved(shard) > 0) {
+        if (memory_promised(shard, round) == 0) {
+            const uint64_t size = memory_release(shard, slice_text(MEMORY_INDEXING_ID), UINT64_MAX);
+            memory_promise(shard, round, size, PROMISE_INDEXING);
             indexer->round_batch = shard->batches.open->number -
                                    batches_open_empty(&shard->batches);
             indexer->fences[INDEXER_RESERVATION].batch = UINT64_MAX;
         }
         if (!has_followed(indexer, INDEXER_RESERVATION, indexer->round_batch)) return;
         indexer->core->more |= memory_throttles_writes(shard);
-        memory->search_reserved_size -= indexer->round_size;
-        indexer->round_size = 0;
+        memory_release(shard, round, UINT64_MAX);
     }
 }
 
@@ -141,6 +144,13 @@ static uint64_t measure(const struct indexer *indexer)
     return retired_size;
 }
 
+static void replace_promise(struct shard *shard, const char *id, uint64_t size,
+                            enum promise_kind kind)
+{
+    memory_release(shard, slice_text(id), UINT64_MAX);
+    memory_promise(shard, slice_text(id), size, kind);
+}
+
 /* Holds the memory that the indexes had on the last leader, for the keys that this replica has yet to index. */
 static void reserve_missing(struct indexer *indexer, uint64_t retired_size)
 {
@@ -155,10 +165,10 @@ static void reserve_missing(struct indexer *indexer, uint64_t retired_size)
     }
     /* Eviction makes room as an index grows. */
     const bool is_needed = build_size > retired_size && !eviction_frees_index(&shard->eviction);
-    shard->memory.search_rebuild_size = is_needed ? build_size - retired_size : 0;
+    replace_promise(shard, REBUILD_ID, is_needed ? build_size - retired_size : 0, PROMISE_REBUILD);
     if (shard->was_ready) return;
-    shard->memory.search_reserved_size = backlog_size;
-    indexer->round_size = 0;
+    replace_promise(shard, MEMORY_INDEXING_ID, backlog_size, PROMISE_INDEXING);
+    memory_release(shard, slice_text(ROUND_ID), UINT64_MAX);
 }
 
 /* A stall may never end, so writes wait for it only while eviction is making room. */

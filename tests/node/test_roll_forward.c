@@ -72,10 +72,10 @@ TEST(roll_forward, other_writers_do_not_get_the_memory_that_it_needs)
     commit(FILL);
     const struct memory *memory = &shard()->memory;
     const uint64_t free_size = memory->index_size_max - memory_own_size(shard());
-    EXPECT_LT(200 * GROWTH_KEY_SIZE, memory->promised_size);
+    EXPECT_LT(200 * GROWTH_KEY_SIZE, memory->promised_sizes[PROMISE_TRANSACTION]);
     assert_false(memory_admits(shard(), MEMORY_WRITE, free_size + memory->reserve_size / 8));
     expect_only_subkeys(0);
-    EXPECT_EQ(memory->promised_size, 0);
+    EXPECT_EQ(memory->promised_sizes[PROMISE_TRANSACTION], 0);
     end();
 }
 
@@ -323,9 +323,9 @@ TEST(roll_forward, the_next_leader_holds_the_memory_that_it_needs)
     trio_stop_first(&trio);
     const struct shard *next = trio.members[1].core->shard;
     for (int i = 0; i < 20000 && !next->was_ready; i++) trio_run(&trio, 1);
-    EXPECT_LT(100 * GROWTH_KEY_SIZE, next->memory.inherited_size);
+    EXPECT_LT(100 * GROWTH_KEY_SIZE, next->memory.promised_sizes[PROMISE_INHERITED]);
     assert_string_equal(trio_ask(&trio, 1, "dbsize\r\n", 600), ":300\r\n");
-    EXPECT_EQ(next->memory.inherited_size, 0);
+    EXPECT_EQ(next->memory.promised_sizes[PROMISE_INHERITED], 0);
     trio_close(&trio);
 }
 

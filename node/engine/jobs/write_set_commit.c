@@ -88,7 +88,7 @@ static void renew_promise(struct write_set *write_set)
     const struct slice name = prewrite_name(&write_set->prewrite);
     memory_release(shard, name, UINT64_MAX);
     if (write_set->effect_count > 0) check_growth(write_set->job, &write_set->growth);
-    memory_promise(shard, name, index_growth(write_set), false);
+    memory_promise(shard, name, index_growth(write_set), PROMISE_TRANSACTION);
     write_set->holds_promise = true;
 }
 
@@ -369,7 +369,7 @@ void write_set_put_intent(struct write_set *write_set, const struct intent_id *i
         write_set->holds_promise = false;
     } else if (index_growth(write_set) >= PROMISE_SIZE_MIN) {
         memory_promise(job->shard, slice_of(id->bytes, INTENT_ID_SIZE), index_growth(write_set),
-                       false);
+                       PROMISE_TRANSACTION);
     }
     intent_encode(&intent, record);
     intents_put(job->shard, id, buf_slice(record), reads_size, whole_databases);

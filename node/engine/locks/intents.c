@@ -70,7 +70,8 @@ static uint64_t chunk_count(struct shard *shard, const struct prewrite *prewrite
 static void inherit(struct shard *shard, struct slice id, uint64_t log_size)
 {
     memory_release(shard, id, UINT64_MAX); /* It may have a lock in several databases. */
-    memory_promise(shard, id, (shard->memory.estimate_search != NULL ? 8 : 2) * log_size, true);
+    memory_promise(shard, id, (shard->memory.estimate_search != NULL ? 8 : 2) * log_size,
+                   PROMISE_INHERITED);
 }
 
 COLD void intents_inherit_promises(struct shard *shard)

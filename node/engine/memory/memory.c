@@ -45,8 +45,8 @@ void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
     memory->inflight_size = shard_count == 1 ? UINT64_MAX
                                              : MIB + shard->config->max_inflight_size / shard_count;
     const uint64_t margin = WATCH_SIZE + 2 * shard->config->max_inflight_size +
-                            memory_other_size(shard) + memory->promised_size +
-                            memory->inherited_size;
+                            memory_other_size(shard) + memory->promised_sizes[PROMISE_TRANSACTION] +
+                            memory->promised_sizes[PROMISE_INHERITED];
     memory->own_size_max = UINT64_MAX;
     const uint64_t limit = memory_index_limit(shard);
     memory->watch_size = limit > margin ? limit - margin : 0;
@@ -83,8 +83,17 @@ uint64_t memory_other_size(const struct shard *shard)
 
 uint64_t memory_index_size(const struct shard *shard)
 {
-    return memory_own_size(shard) + shard->memory.promised_size +
-           shard->memory.search_rebuild_size + memory_other_size(shard);
+    const uint64_t *promised = shard->memory.promised_sizes;
+    return memory_own_size(shard) + promised[PROMISE_TRANSACTION] + promised[PROMISE_REBUILD] +
+           memory_other_size(shard);
+}
+
+/* In a cache, eviction makes room as the search indexes grow. */
+uint64_t memory_index_bound(const struct shard *shard)
+{
+    const uint64_t *promised = shard->memory.promised_sizes;
+    return memory_index_size(shard) + promised[PROMISE_INHERITED] +
+           (eviction_frees_index(&shard->eviction) ? 0 : promised[PROMISE_INDEXING]);
 }
 
 uint64_t memory_keys_limit(const struct shard *shard)
@@ -112,9 +121,7 @@ bool memory_is_full(const struct shard *shard)
 bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size)
 {
     const struct memory *memory = &shard->memory;
-    const uint64_t used = memory_index_size(shard) + memory->inherited_size +
-                          (eviction_frees_index(&shard->eviction) ? 0
-                                                                  : memory->search_reserved_size);
+    const uint64_t used = memory_index_bound(shard);
     const uint64_t limit = memory_index_limit(shard);
     const uint64_t max = memory->index_size_max;
     if (size > 0 && store_memory(shard->store)->used_size + size > memory->own_size_max)
@@ -132,61 +139,75 @@ bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size
     UNREACHABLE();
 }
 
-void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is_inherited)
+static struct promise *find_promise(const struct memory *memory, struct slice id)
 {
-    struct memory *memory = &shard->memory;
-    const struct promise promise = {promise_hash(id), size, is_inherited};
-    CHECK(shard->was_ready); /* Only a leader has the transactions that release promises. */
-    if (size == 0) return;
-
-    buf_append(&memory->promises, &promise, sizeof promise);
-    *(is_inherited ? &memory->inherited_size : &memory->promised_size) += size;
-    memory->watch_size = memory->watch_size > size ? memory->watch_size - size : 0;
-    shard->measures_growth |= store_memory(shard->store)->allocated_size >= memory->watch_size;
-}
-
-uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size)
-{
-    struct memory *memory = &shard->memory;
     struct promise *promises = (void *)memory->promises.data;
     const uint64_t count = memory->promises.size / sizeof *promises;
     const uint64_t id_hash = count > 0 ? promise_hash(id) : 0;
     for (uint64_t i = 0; i < count; i++) {
-        if (promises[i].id_hash != id_hash) continue;
-        if (size > promises[i].size) size = promises[i].size;
-        uint64_t *total = promises[i].is_inherited ? &memory->inherited_size
-                                                   : &memory->promised_size;
-        CHECK(*total >= size);
-        *total -= size;
-        promises[i].size -= size;
-        if (promises[i].size > 0) return size;
-        promises[i] = promises[count - 1];
-        memory->promises.size -= sizeof *promises;
-        return size;
+        if (promises[i].id_hash == id_hash) return &promises[i];
     }
-    return 0;
+    return NULL;
+}
+
+void memory_promise(struct shard *shard, struct slice id, uint64_t size, enum promise_kind kind)
+{
+    struct memory *memory = &shard->memory;
+    const struct promise promise = {promise_hash(id), size, kind};
+    /* Only a leader has the transactions that release promises. */
+    if (promise_is_of_transaction(&promise)) CHECK(shard->was_ready);
+    if (size == 0) return;
+
+    struct promise *earlier = find_promise(memory, id);
+    if (earlier != NULL && earlier->kind == kind) {
+        earlier->size += size;
+    } else {
+        buf_append(&memory->promises, &promise, sizeof promise);
+    }
+    memory->promised_sizes[kind] += size;
+
+    /* A shard with a search index measures every write anyway. */
+    if (!promise_is_of_transaction(&promise)) return;
+    memory->watch_size = memory->watch_size > size ? memory->watch_size - size : 0;
+    shard->measures_growth |= store_memory(shard->store)->allocated_size >= memory->watch_size;
+}
+
+/* The last promise takes the place of one that is used up. */
+static void reduce_promise(struct memory *memory, struct promise *promise, uint64_t size)
+{
+    CHECK(memory->promised_sizes[promise->kind] >= size);
+    memory->promised_sizes[promise->kind] -= size;
+    promise->size -= size;
+    if (promise->size > 0) return;
+    memory->promises.size -= sizeof *promise;
+    memmove(promise, memory->promises.data + memory->promises.size, sizeof *promise);
+}
+
+uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size)
+{
+    struct promise *promise = find_promise(&shard->memory, id);
+    if (promise == NULL) return 0;
+    if (size > promise->size) size = promise->size;
+    reduce_promise(&shard->memory, promise, size);
+    return size;
 }
 
 uint64_t memory_promised(const struct shard *shard, struct slice id)
 {
-    const struct promise *promises = (const void *)shard->memory.promises.data;
-    const uint64_t id_hash = promise_hash(id);
-    for (uint64_t i = 0; i < shard->memory.promises.size / sizeof *promises; i++) {
-        if (promises[i].id_hash == id_hash) return promises[i].size;
-    }
-    return 0;
+    const struct promise *promise = find_promise(&shard->memory, id);
+    return promise != NULL ? promise->size : 0;
 }
 
 void memory_reserve_for_search(struct shard *shard, uint64_t size)
 {
     if (size == 0 || shard->memory.estimate_search == NULL) return;
-    shard->memory.search_reserved_size += size;
+    memory_promise(shard, slice_text(MEMORY_INDEXING_ID), size, PROMISE_INDEXING);
     store_changes(shard->store)->is_due = true;
 }
 
 uint64_t memory_search_reserved(const struct shard *shard)
 {
-    return shard->memory.search_reserved_size;
+    return shard->memory.promised_sizes[PROMISE_INDEXING];
 }
 
 uint64_t memory_search_window(const struct shard *shard)
@@ -210,10 +231,20 @@ uint64_t memory_search_room(const struct shard *shard)
     return limit > used ? limit - used : 0;
 }
 
-void memory_forget_promises(struct memory *memory)
+void memory_forget_transactions(struct memory *memory)
+{
+    struct promise *promises = (void *)memory->promises.data;
+    for (uint64_t i = memory->promises.size / sizeof *promises; i-- > 0;) {
+        if (promise_is_of_transaction(&promises[i]))
+            reduce_promise(memory, &promises[i], promises[i].size);
+    }
+    if (memory->promises.size == 0) buf_close(&memory->promises);
+}
+
+void memory_close(struct memory *memory)
 {
     buf_close(&memory->promises);
-    memory->promised_size = memory->inherited_size = 0;
+    memset(memory->promised_sizes, 0, sizeof memory->promised_sizes);
 }
 
 bool memory_throttles_writes(const struct shard *shard)
@@ -222,8 +253,8 @@ bool memory_throttles_writes(const struct shard *shard)
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     const uint64_t max = shard->memory.index_size_max;
     if (shard->memory.is_search_stalled ||
-        (shard->memory.search_reserved_size > 0 && !shard->memory.is_search_paused &&
-         shard->memory.search_reserved_size > memory_search_window(shard)))
+        (memory_search_reserved(shard) > 0 && !shard->memory.is_search_paused &&
+         memory_search_reserved(shard) > memory_search_window(shard)))
         return true;
     /* A key takes at most twice as much in the index as in the log. */
     const uint64_t size = 2 * (batches->in_flight_size + batches_open_size(batches));
@@ -280,7 +311,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     /* A promise that outlived its transaction would reject writes for the rest of the term. */
     if (shard->jobs.write_set_count == 0 && shard->jobs.roll_forward == NULL &&
         shard->intents.databases == 0 && view_newest_batch(shard) <= shard->batches.retired_number)
-        memory_forget_promises(memory);
+        memory_forget_transactions(memory);
     memory->reply_extra_size = config_reply_extra(shard->config, memory_index_size(shard));
     store_limit_segments(shard->store, shard->config->segment_size);
     store_limit_buffers(shard->store, memory_tail_size(shard->config),

@@ -31,6 +31,19 @@ enum memory_use {
     MEMORY_STAGED_REMOVAL, /* A removal that is too large for one entry, or a plain pop. */
 };
 
+/* Memory that the index will take later. The first two kinds count as its size. The others are upper bounds, so they
+ * only reject writes, and cause no eviction. */
+enum promise_kind {
+    PROMISE_TRANSACTION, /* This leader has admitted it. */
+    PROMISE_REBUILD,     /* What the search indexes that are being rebuilt have yet to take. */
+    PROMISE_INHERITED,   /* An earlier leader has admitted the transaction. */
+    PROMISE_INDEXING,    /* For accepted writes that the search indexes have yet to follow. */
+    PROMISE_KINDS,
+};
+
+/* The id of the promise to which memory_reserve_for_search() adds. */
+#define MEMORY_INDEXING_ID "indexing"
+
 struct memory {
     uint64_t least_size;     /* The lowest config_usable_memory() among the voters. */
     uint64_t least_id;       /* The voter that has it. */
@@ -50,17 +63,14 @@ struct memory {
     uint64_t peer_reply_sizes[PEERS_MAX]; /* The largest reply for a smaller peer; else 0. */
     uint64_t
         own_size_max; /* For this shard's index, while another replica of the node has yet to load. */
-    /* The leader's promises. Those of an earlier leader are upper bounds, so they only reject writes. */
-    struct buf promises;
-    uint64_t promised_size, inherited_size;
+    struct buf promises; /* Only a leader has those of transactions. */
+    uint64_t promised_sizes[PROMISE_KINDS];
     bool is_paused; /* The replica applies no entries (ceiling.h). */
     /* Adds to @growth what @effect may take in the search indexes. NULL: there are none. */
     void (*estimate_search)(struct shard *shard, const struct effect *effect,
                             struct growth *growth);
-    uint64_t search_reserved_size; /* For accepted writes that they have yet to follow. */
-    uint64_t search_rebuild_size;  /* What those that are being rebuilt have yet to take. */
-    bool is_search_stalled;        /* One of them waits for eviction. */
-    bool is_search_paused; /* One of them takes no keys, so writes would wait for it in vain. */
+    bool is_search_stalled; /* One of them waits for eviction. */
+    bool is_search_paused;  /* One of them takes no keys, so writes would wait for it in vain. */
     bool is_defragmenting;
     struct store_defrag defrag;
     uint64_t defrag_ms;              /* No pass starts before this time. */
@@ -80,6 +90,8 @@ void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size);
 uint64_t memory_own_size(const struct shard *shard);
 /* The size that counts toward index_size_max: that, the promises, and the other shards. */
 uint64_t memory_index_size(const struct shard *shard);
+/* That size with the promises that are upper bounds. Writes must fit beside this. */
+uint64_t memory_index_bound(const struct shard *shard);
 /* The part of that size that belongs to other shards. */
 uint64_t memory_other_size(const struct shard *shard);
 /* What the other shards leave of max-index-memory, for store_keys_full(); 0: no limit. */
@@ -89,16 +101,15 @@ uint64_t memory_index_limit(const struct shard *shard);
 bool memory_is_full(const struct shard *shard);
 /* True if the leader may add @size bytes to the index for @use. */
 bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size);
-/* Holds @size admitted bytes for the transaction or prewrite @id until memory_release(). @is_inherited: an earlier
- * leader has admitted it, and @size is an upper bound. */
-void memory_promise(struct shard *shard, struct slice id, uint64_t size, bool is_inherited);
+/* Holds @size more bytes for @id until memory_release(). A transaction or prewrite uses its own id. */
+void memory_promise(struct shard *shard, struct slice id, uint64_t size, enum promise_kind kind);
 /* Releases @size bytes of that promise, or all of it with UINT64_MAX. Returns how many there were. */
 uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size);
 /* What is left of the promise for @id. */
 uint64_t memory_promised(const struct shard *shard, struct slice id);
 /* Holds @size admitted bytes until the search indexes have followed the open batch. */
 void memory_reserve_for_search(struct shard *shard, uint64_t size);
-/* The sum of those reservations. */
+/* The sum of the promises of that kind. */
 uint64_t memory_search_reserved(const struct shard *shard);
 /* Writes wait while more than this is reserved, so that high estimates do not reject them. */
 uint64_t memory_search_window(const struct shard *shard);
@@ -106,8 +117,9 @@ uint64_t memory_search_window(const struct shard *shard);
 uint64_t memory_search_limit(const struct shard *shard);
 /* What is left of that. */
 uint64_t memory_search_room(const struct shard *shard);
-/* Call when leadership ends. */
-void memory_forget_promises(struct memory *memory);
+/* Drops the promises of transactions. Call when leadership ends. */
+void memory_forget_transactions(struct memory *memory);
+void memory_close(struct memory *memory);
 /* True if writes must wait: those in flight could fill the rest of the index, or hints pile up. */
 bool memory_throttles_writes(const struct shard *shard);
 /* True if a command, script or transaction may allocate @size more bytes. All of them share this budget. */

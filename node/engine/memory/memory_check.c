@@ -34,22 +34,20 @@ static const struct promise *find_promise(const struct memory *memory, uint64_t 
 static void check_promise_totals(const struct shard *shard)
 {
     const struct memory *memory = &shard->memory;
-    uint64_t promised_size = 0;
-    uint64_t inherited_size = 0;
+    uint64_t sizes[PROMISE_KINDS] = {0};
     CHECK(memory->promises.size % sizeof(struct promise) == 0);
-    if (!shard->was_ready) CHECK(promise_count(memory) == 0);
 
     for (uint64_t i = 0; i < promise_count(memory); i++) {
         const struct promise *promise = promise_at(memory, i);
         CHECK(promise->size > 0);
         /* A second promise for one id would never be released. */
         CHECK(find_promise(memory, promise->id_hash) == promise);
-        *(promise->is_inherited ? &inherited_size : &promised_size) += promise->size;
+        if (promise_is_of_transaction(promise)) CHECK(shard->was_ready);
+        sizes[promise->kind] += promise->size;
     }
 
     /* Too much rejects writes that fit, and too little admits writes that a voter cannot apply. */
-    CHECK(promised_size == memory->promised_size);
-    CHECK(inherited_size == memory->inherited_size);
+    CHECK(memcmp(sizes, memory->promised_sizes, sizeof sizes) == 0);
 }
 
 static bool is_for_prewrite(const struct promise *promise, const struct prewrite *prewrite)
@@ -102,6 +100,7 @@ static void check_promise_holders(const struct shard *shard)
 
     for (uint64_t i = 0; i < promise_count(memory); i++) {
         const struct promise *promise = promise_at(memory, i);
+        if (!promise_is_of_transaction(promise)) continue; /* See indexer_check(). */
         if (roll_forward != NULL && is_for_prewrite(promise, &roll_forward->record)) continue;
         if (!is_held_by_job(&shard->jobs, promise))
             CHECK(is_held_by_applied_intent(shard, promise));
@@ -118,7 +117,7 @@ static void check_prewrite_promise(const struct memory *memory, const struct wri
     const struct promise *promise = find_promise(memory,
                                                  promise_hash(prewrite_name(&write_set->prewrite)));
     CHECK(promise != NULL);
-    CHECK(!promise->is_inherited);
+    CHECK(promise->kind == PROMISE_TRANSACTION);
     CHECK(promise->size == (uint64_t)write_set->growth.index_size);
 }
 

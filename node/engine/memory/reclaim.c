@@ -236,9 +236,7 @@ uint64_t reclaim_for_limit(struct shard *shard, uint32_t at)
 static uint64_t index_excess(const struct shard *shard, uint64_t size)
 {
     const struct memory *memory = &shard->memory;
-    const uint64_t used = memory_index_size(shard) + memory->inherited_size +
-                          memory->search_reserved_size;
-    const uint64_t excess = minus(used + size + 1, memory->index_size_max);
+    const uint64_t excess = minus(memory_index_bound(shard) + size + 1, memory->index_size_max);
     const uint64_t limit = memory_keys_limit(shard);
     const uint64_t load = store_memory(shard->store)->load;
     return limit != 0 && load >= limit + excess ? load - limit + 1 : excess;

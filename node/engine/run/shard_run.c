@@ -84,7 +84,7 @@ static COLD void forget_leading(struct shard *shard)
     distributed_close(&shard->distributed);
     intents_close(&shard->intents);
     roll_forward_close(&shard->roll_forward);
-    memory_forget_promises(&shard->memory);
+    memory_forget_transactions(&shard->memory);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
     block_writer_close(&shard->block_writer);
@@ -119,6 +119,7 @@ void shard_close(struct shard *shard)
         batches_close(&shard->batches);
         fetches_close(&shard->fetches);
     }
+    memory_close(&shard->memory);
     idle_close(&shard->idle);
     touches_close(&shard->touches);
     notices_close(&shard->notices);
