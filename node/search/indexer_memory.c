@@ -119,7 +119,7 @@ static void release_reservations(struct indexer *indexer)
             indexer->fences[INDEXER_RESERVATION].batch = UINT64_MAX;
         }
         if (!has_followed(indexer, INDEXER_RESERVATION, indexer->round_batch)) return;
-        indexer->core->more |= memory_throttles_writes(shard);
+        indexer->core->more |= memory_throttles_documents(shard);
         memory_release(shard, round, UINT64_MAX);
     }
 }
@@ -171,20 +171,12 @@ static void reserve_missing(struct indexer *indexer, uint64_t retired_size)
     memory_release(shard, slice_text(ROUND_ID), UINT64_MAX);
 }
 
-/* A stall may never end, so writes wait for it only while eviction is making room. */
+/* A stall may never end, so writes of documents wait for it only while eviction is making room. */
 static bool awaits_eviction(const struct indexer *indexer, const struct indexer_index *index)
 {
     return index->stall != INDEXER_RUNNING &&
            index->contents.queued_count - index->contents.taken_count > INDEXER_SCAN_KEYS &&
            eviction_is_freeing_index(&indexer->core->shard->eviction);
-}
-
-/* A job with a write set may itself be waiting for writes to be accepted again. */
-static bool is_paused(const struct shard *shard, const struct indexer_index *index)
-{
-    return index->checkpoint.loading != NULL ||
-           (index->contents.queue_head != NULL && shard->jobs.write_set_count > 0 &&
-            jobs_is_pinned(&shard->jobs, index));
 }
 
 void indexer_account_memory(struct indexer *indexer)
@@ -195,7 +187,7 @@ void indexer_account_memory(struct indexer *indexer)
     INDEXER_EACH(index, &indexer->indexes)
     {
         shard->memory.is_search_stalled |= awaits_eviction(indexer, index);
-        shard->memory.is_search_paused |= is_paused(shard, index);
+        shard->memory.is_search_paused |= index->checkpoint.loading != NULL;
     }
     reserve_missing(indexer, measure(indexer));
     if (shard->was_ready) release_reservations(indexer);

@@ -296,7 +296,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     if (call->request.size > PREPARE_ABOVE && !is_prepared(shard, session, call))
         return core_defer(session, WAIT_RUNNING);
     if ((command->flags & CMD_WRITE) != 0) {
-        if (shard_is_full(shard)) return defer_write(shard, session, WAIT_BACKPRESSURE);
+        if (shard_holds_back(shard, session)) return defer_write(shard, session, WAIT_BACKPRESSURE);
         if (shard->eviction.is_enabled &&
             eviction_delays(shard, session, command, call->count, call->request.size))
             return defer_write(shard, session, WAIT_EVICTION);

@@ -57,6 +57,7 @@ struct head_task {
     bool is_unsliced;        /* A script or transaction that cannot run as a job. */
     bool is_oversized;       /* It cannot run inline either (node/transactions/eval_job.h). */
     bool is_heavy;           /* An unsliced script that is throttled. */
+    bool is_throttled;       /* It writes documents, and runs only while the indexer keeps up. */
     bool is_logged;          /* The command has been reported in the log. */
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */

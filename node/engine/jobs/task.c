@@ -87,6 +87,10 @@ void task_keep_expiries(struct eval *eval)
 
 static NOINLINE void check_growth(struct eval *eval)
 {
+    if (growth_must_wait(eval)) {
+        growth_defer(eval);
+        task_abort(eval);
+    }
     const char *rejection = growth_settle(eval->shard);
     if (rejection != NULL) task_fail(eval, rejection);
 }

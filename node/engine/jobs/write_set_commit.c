@@ -67,13 +67,15 @@ static uint64_t index_growth(const struct write_set *write_set)
     return write_set->growth.index_size > 0 ? (uint64_t)write_set->growth.index_size : 0;
 }
 
-/* Pauses while packing or the deletion of expired data is making room for the write set. */
+/* Pauses while the indexer, packing or the deletion of expired data is making room for the write set. */
 static void await_room(const struct write_set *write_set)
 {
     struct eval *job = write_set->job;
     /* A prewrite adds a lock for each key. */
     const uint64_t size = index_growth(write_set) * (exceeds(write_set, INTENT_SIZE_MAX) ? 2 : 1);
-    if (write_set->effect_count == 0 || write_set->growth.data_size <= 0) return;
+    if (write_set->effect_count == 0) return;
+    while (growth_awaits_indexer(job->shard, &write_set->growth)) job_pause(job->job, WAIT_INDEXER);
+    if (write_set->growth.data_size <= 0) return;
 
     const uint64_t deadline_ms = job->core->now_ms + RECLAIM_LARGE_WAIT_MS;
     while (job->core->now_ms < deadline_ms && reclaim_frees_room(job->shard, job->database, size))
@@ -222,7 +224,9 @@ void write_set_prepare(struct write_set *write_set)
 bool write_set_may_commit(const struct write_set *write_set)
 {
     const struct shard *shard = write_set->job->shard;
-    return !shard_is_full(shard) && (!write_set->is_large || shard->jobs.roll_forward == NULL);
+    if (shard_is_full(shard)) return false;
+    return write_set->is_large ? shard->jobs.roll_forward == NULL
+                               : !growth_awaits_indexer(shard, &write_set->growth);
 }
 
 static void put_commit_record(const struct write_set *write_set)

@@ -150,6 +150,26 @@ static bool fits_memory(const struct shard *shard, const struct growth *growth)
     return memory_admits(shard, use, growth->index_size > 0 ? (uint64_t)growth->index_size : 0);
 }
 
+/* The reservations are high estimates, so a write that fails only because of them gets to wait too. */
+bool growth_awaits_indexer(const struct shard *shard, const struct growth *growth)
+{
+    if (!memory_throttles_documents(shard)) return false;
+    return growth->search_size > 0 ||
+           (!growth->removes && !memory_is_full(shard) && !fits_memory(shard, growth));
+}
+
+bool growth_must_wait(const struct eval *eval)
+{
+    return !eval->session->head.task.is_throttled &&
+           growth_awaits_indexer(eval->shard, &eval->shard->growth);
+}
+
+void growth_defer(struct eval *eval)
+{
+    eval->session->head.task.is_throttled = true;
+    eval_defer(eval, WAIT_BACKPRESSURE);
+}
+
 const char *growth_rejection(struct shard *shard, const struct growth *growth)
 {
     if (growth->full_size > 0 && !growth->drains_full) return EVICTION_OOM_TEXT;

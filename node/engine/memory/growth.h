@@ -43,6 +43,12 @@ struct growth {
 bool growth_is_possible(const struct command *command);
 /* Call before @effect of @eval is added: always in a write set, and otherwise if shard.measures_growth. */
 void growth_add(struct eval *eval, const struct effect *effect);
+/* True if a command with @growth must wait for the search indexes, instead of being accepted or rejected now. */
+bool growth_awaits_indexer(const struct shard *shard, const struct growth *growth);
+/* The same for shard.growth. A command learns this only by running, and so is rolled back once at most. */
+bool growth_must_wait(const struct eval *eval);
+/* Defers that command. The caller rolls it back. */
+void growth_defer(struct eval *eval);
 /* Returns the error for a command with @growth, or NULL if it is accepted. */
 const char *growth_rejection(struct shard *shard, const struct growth *growth);
 /* The same for shard.growth, which is then reserved or rejected, and reset. */

@@ -218,6 +218,13 @@ uint64_t memory_search_window(const struct shard *shard)
            (shard->config->other_shard_count + 1);
 }
 
+bool memory_throttles_documents(const struct shard *shard)
+{
+    const uint64_t size = memory_search_reserved(shard);
+    return shard->memory.is_search_stalled ||
+           (size > 0 && !shard->memory.is_search_paused && size > memory_search_window(shard));
+}
+
 uint64_t memory_search_limit(const struct shard *shard)
 {
     const uint64_t size = config_usable_memory(shard->config);
@@ -252,10 +259,6 @@ bool memory_throttles_writes(const struct shard *shard)
     const struct batches *batches = &shard->batches;
     if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     const uint64_t max = shard->memory.index_size_max;
-    if (shard->memory.is_search_stalled ||
-        (memory_search_reserved(shard) > 0 && !shard->memory.is_search_paused &&
-         memory_search_reserved(shard) > memory_search_window(shard)))
-        return true;
     /* A key takes at most twice as much in the index as in the log. */
     const uint64_t size = 2 * (batches->in_flight_size + batches_open_size(batches));
     return size > shard->memory.reserve_size / 8 && batches->node_count > 0 &&

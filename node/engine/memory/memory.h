@@ -70,7 +70,8 @@ struct memory {
     void (*estimate_search)(struct shard *shard, const struct effect *effect,
                             struct growth *growth);
     bool is_search_stalled; /* One of them waits for eviction. */
-    bool is_search_paused;  /* One of them takes no keys, so writes would wait for it in vain. */
+    bool
+        is_search_paused; /* One of them loads a checkpoint, so writes would wait for it in vain. */
     bool is_defragmenting;
     struct store_defrag defrag;
     uint64_t defrag_ms;              /* No pass starts before this time. */
@@ -111,8 +112,10 @@ uint64_t memory_promised(const struct shard *shard, struct slice id);
 void memory_reserve_for_search(struct shard *shard, uint64_t size);
 /* The sum of the promises of that kind. */
 uint64_t memory_search_reserved(const struct shard *shard);
-/* Writes wait while more than this is reserved, so that high estimates do not reject them. */
+/* Writes of documents wait while more than this is reserved, so that high estimates do not reject them. */
 uint64_t memory_search_window(const struct shard *shard);
+/* True if they wait now. Other writes do not: see growth_awaits_indexer(). */
+bool memory_throttles_documents(const struct shard *shard);
 /* The most that keys and search indexes may take on this node. Its margin absorbs the errors of estimates. */
 uint64_t memory_search_limit(const struct shard *shard);
 /* What is left of that. */

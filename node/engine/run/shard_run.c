@@ -375,6 +375,10 @@ static NOINLINE void call_measured(struct eval *eval, uint64_t begin)
     const struct eval_mark mark = eval_here(eval);
     eval->shard->growth = (struct growth){0};
     call(eval);
+    if (eval->wrote && growth_must_wait(eval)) {
+        eval_rollback(eval, &mark);
+        growth_defer(eval);
+    }
     const char *rejection = eval->wrote ? growth_settle(eval->shard) : NULL;
     /* If the command was rolled back, its growth would count for the next job or local read. */
     eval->shard->growth = (struct growth){0};
@@ -508,6 +512,12 @@ static void read_applied(struct eval *eval)
     if (log_ms <= eval->now.log_ms && (eval->command->flags & CMD_WRITE) == 0 &&
         view_newest_batch(shard) > shard->batches.retired_number)
         eval->gone = moment_of(log_ms, store_offset(shard->store, UINT64_MAX));
+}
+
+bool shard_holds_back(const struct shard *shard, const struct session *session)
+{
+    return shard_is_full(shard) ||
+           (session->head.task.is_throttled && memory_throttles_documents(shard));
 }
 
 bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,

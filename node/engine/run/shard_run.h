@@ -45,5 +45,7 @@ void shard_end(struct shard *shard, uint64_t now_ms);
 bool shard_release(struct shard *shard, bool is_held);
 uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms);
 void shard_check(const struct shard *shard);
+/* True if the write at the head of @session must wait for backpressure. */
+bool shard_holds_back(const struct shard *shard, const struct session *session);
 
 #endif

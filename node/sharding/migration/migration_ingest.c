@@ -38,6 +38,10 @@ static enum migration_reason check_memory(struct migration_ingest *import, struc
     const bool may_evict = (eviction_frees_index(&shard->eviction) ||
                             shard->eviction.policies[eval->database] > BUDGET_NOEVICTION) &&
                            record->range.last + 1u - record->range.first <= MIGRATION_SLOTS_MIN;
+    if (memory_throttles_documents(shard)) {
+        growth_defer(eval);
+        return MIGRATION_OOM;
+    }
     /* A key takes at most twice as much in the index as in the log. */
     const uint64_t in_flight = shard->batches.in_flight_size + batches_open_size(&shard->batches);
     if (import->batch > shard->batches.retired_number &&

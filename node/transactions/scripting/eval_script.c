@@ -280,6 +280,7 @@ static bool promote_to_job(struct eval *eval, const struct eval_script_run *run)
 static NOINLINE void check_growth(struct eval *eval, struct eval_script_run *run,
                                   const struct eval_mark *mark, uint64_t begin)
 {
+    if (eval->wrote && growth_must_wait(eval)) return; /* The caller rolls the command back. */
     const char *rejection = growth_settle(eval->shard);
     if (rejection == NULL || !eval->wrote) return;
     eval_rollback(eval, mark);
