@@ -45,6 +45,8 @@ struct head_restart {
     uint64_t scan_revision;      /* A scan waits for the intents up to this revision. */
     uint64_t cut_number;         /* The first cut that it may share; 0: not chosen yet. */
     uint64_t first_failure_ms, last_failure_ms, retry_ms;
+    /* The time that does not count toward its timeout, and since when that grows; 0: it does not (task_timer.h). */
+    uint64_t excluded_ms, paused_ms;
     uint64_t promoted_ms; /* The time of the first promotion. */
     uint64_t shards;      /* The other shards of its last attempt. */
     uint32_t attempt_count;

@@ -35,6 +35,7 @@ struct search {
     /* For a part of a search across shards, which has awaited the intents that matter. */
     bool is_validated;
     bool has_floor;
+    uint64_t earlier_ms; /* Of its timeout, what the earlier rounds have used. */
     struct moment floor_time;
     bool
         has_expired_match; /* search_select() has met a document that has expired since that time. */
@@ -63,8 +64,13 @@ void search_release(struct search *search);
 void search_hold(const struct search *search, uint64_t position);
 /* The first revision at which @index has all that the parsed search needs. */
 uint64_t search_first_revision(const struct search *search, const struct indexer_index *index);
-/* Limits the time for which the parsed search runs. search_acquire() calls this. */
+/* The timeout of the parsed search; 0: none. */
+uint64_t search_time_limit_ms(const struct search *search);
+/* Starts or resumes its timer (node/engine/jobs/task_timer.h). search_acquire() calls this. */
 void search_start_timer(const struct search *search);
+/* Pauses the timer for the build of the index, unless the client has given a TIMEOUT: programs wait for a build by
+ * searching. */
+void search_exclude_build(const struct search *search);
 /* Sets search.index once it has followed the writes applied so far, or at once in its first build or a stall. */
 void search_await_writes(struct search *search);
 

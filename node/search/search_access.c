@@ -2,6 +2,7 @@
 #include "node/engine/databases.h"
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/overdue.h"
 #include "node/engine/shard.h"
@@ -16,6 +17,7 @@ static struct job *job_of(const struct eval *eval)
 
 static _Noreturn void restart(struct eval *eval)
 {
+    task_timer_check(eval);
     if (job_reads_snapshot(job_of(eval))) job_abort(job_of(eval));
     eval_defer(eval, WAIT_RUNNING);
     task_exit(eval, TASK_WAITS);
@@ -93,6 +95,7 @@ static struct indexer_index *find_running(const struct search *search)
 /* A search that has no job yet restarts as one. */
 static void await_indexer(struct eval *eval)
 {
+    task_timer_check(eval);
     indexer_note_waiter(eval->core);
     if (eval->write_set != NULL) {
         write_set_pause(eval, WAIT_INDEXER);
@@ -114,7 +117,12 @@ static void await_build(struct eval *eval)
 void search_await_build(struct search *search)
 {
     search_release(search);
-    while (is_incomplete(search, find_running(search))) await_build(search->eval);
+    search_start_timer(search);
+    while (is_incomplete(search, find_running(search))) {
+        search_exclude_build(search);
+        await_build(search->eval);
+    }
+    search_start_timer(search);
 }
 
 static void lock_database(struct eval *eval)
@@ -221,15 +229,25 @@ void search_acquire(struct search *search)
         lock_database(eval);
         pin_current(search);
     }
-    search_start_timer(search);
+}
+
+uint64_t search_time_limit_ms(const struct search *search)
+{
+    const uint64_t timeout_ms = search->request.timeout_ms;
+    return timeout_ms != SEARCH_DEFAULT_TIMEOUT ? timeout_ms
+                                                : search->eval->shard->config->search_timeout_ms;
 }
 
 void search_start_timer(const struct search *search)
 {
-    const uint64_t timeout_ms = search->request.timeout_ms;
-    task_set_timeout(search->eval, timeout_ms != SEARCH_DEFAULT_TIMEOUT
-                                       ? timeout_ms
-                                       : search->eval->shard->config->search_timeout_ms);
+    const uint64_t timeout_ms = search_time_limit_ms(search);
+    const uint64_t left_ms = timeout_ms > search->earlier_ms ? timeout_ms - search->earlier_ms : 1;
+    task_timer_start(search->eval, timeout_ms != 0 ? left_ms : 0);
+}
+
+void search_exclude_build(const struct search *search)
+{
+    if (search->request.timeout_ms == SEARCH_DEFAULT_TIMEOUT) task_timer_pause(search->eval);
 }
 
 void search_release(struct search *search)

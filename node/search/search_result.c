@@ -42,12 +42,8 @@ void search_result_select(struct search_result *result, const uint64_t *statisti
         return;
     }
     search_select(search, statistics, &result->text);
-    if (search->index == NULL) {
-        /* The snapshot remains, so the index is read at the same revision again. */
-        const uint64_t deadline_ms = search->eval->task->deadline_ms;
-        search_acquire(search);
-        search->eval->task->deadline_ms = deadline_ms;
-    }
+    /* The snapshot remains, so the index is read at the same revision again. */
+    if (search->index == NULL) search_acquire(search);
     search_select(search, NULL, &result->nearest);
 }
 

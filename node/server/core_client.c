@@ -361,7 +361,7 @@ static bool run_session(struct core *core, struct session *session, const struct
                                             : core_run(core, session, parser->args,
                                                        parser->arg_count, request);
         if (result == CORE_LATER) {
-            wait_state_record(session);
+            wait_state_record(session, core->now_ms);
             /* An array stays parsed: one with very many arguments may come back many times. */
             if (parser->is_inline) resp_parser_next(parser);
             if (!blocking_sleeps(session) && !session_is_routing(session) && !session->is_parked)

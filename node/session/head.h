@@ -109,6 +109,8 @@ struct head_scan {
 struct head {
     uint64_t applied_batch;  /* Batch that must be applied first (CMD_APPLIED); 0: none. */
     uint64_t applied_ms;     /* The log time at which that batch was the newest. */
+    uint64_t begun_ms;       /* Its first dispatch, if that has deferred it; otherwise 0. */
+    uint64_t deadline_ms;    /* See task_timer.h; 0: none. */
     struct fetch *fetch;     /* Values that the command needs (fetch.h); NULL: none. */
     struct prepare *prepare; /* The command's values, being compressed (prepare.h); NULL: none. */
     uint8_t wait;            /* Why it was deferred, as session.guess; WAIT_NONE: not dispatched. */

@@ -24,6 +24,7 @@ struct session_forwarding {
     uint64_t credit;       /* How much of that the leader knows the client to have taken. */
     uint64_t retry_ms;     /* The requests are not sent again before then; 0: no retry is due. */
     uint64_t failing_ms;   /* Since when the leader rejects the first request; 0: it does not. */
+    uint32_t age_ms;       /* Of the first request when it was queued, if it has a timeout. */
     uint32_t select_count; /* Requests with is_select. While there are any, */
     uint8_t database;      /* this is the database of the first request. */
     bool is_txn_ahead;     /* The open transaction began behind pending requests. */

@@ -7,11 +7,12 @@
 #define REPORT_LIFE_MS (5u * WAIT_REPORT_INTERVAL_MS / 2u)
 #define AGE_MS_MAX (UINT64_C(1) << 48)
 
-NOINLINE void wait_state_record(struct session *session)
+NOINLINE void wait_state_record(struct session *session, uint64_t now_ms)
 {
     struct head *head = &session->head;
     head->wait = head->next_wait != WAIT_NONE ? head->next_wait : WAIT_UNKNOWN;
     head->next_wait = WAIT_NONE;
+    if (head->begun_ms == 0) head->begun_ms = now_ms;
 }
 
 /* A held entry may stand for any number of replies and messages, so only its position identifies it. */

@@ -50,7 +50,7 @@ struct wait_total {
 };
 
 /* Call after each dispatch that leaves the head command of @session in its input. */
-void wait_state_record(struct session *session);
+void wait_state_record(struct session *session, uint64_t now_ms);
 /* The age of the wait for @reason, which is the current one of @session. */
 uint64_t wait_state_age_ms(const struct session *session, enum wait_reason reason, uint64_t now_ms);
 void wait_state_sample(struct session *session, enum wait_reason reason, uint64_t now_ms,

@@ -439,17 +439,3 @@ TEST(read_snapshot, a_search_whose_old_documents_take_too_much_memory_takes_a_lo
     expect_resumed(READER, expected);
     end_with_fallbacks(1);
 }
-
-TEST(read_snapshot, searches_do_not_use_up_the_timeouts_of_each_other)
-{
-    const char *search = "ft.aggregate i * groupby 0 reduce sum 1 @n as s";
-    begin_with_documents();
-    fixture.config.slice_units = 1600;
-    const uint64_t begun_ms = fixture.now_ms;
-    EXPECT_TEXT(ask("%s", search), "*2 :1 *2 $1 s $6 180300 ");
-    fixture.config.search_timeout_ms = 2 * (fixture.now_ms - begun_ms);
-    for (int i = 0; i < READERS_MAX; i++) post(READER + i, search);
-    for (int i = 0; i < READERS_MAX; i++)
-        EXPECT_TEXT(answer(READER + i), "*2 :1 *2 $1 s $6 180300 ");
-    end_with_fallbacks(0);
-}

@@ -1,6 +1,7 @@
 #include "node/engine/jobs/job.h"
 
 #include "node/engine/jobs/job_inner.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/jobs/uploads.h"
 #include "node/engine/locks/lock_queue.h"
 #include "node/engine/locks/lock_waiter_inner.h"
@@ -309,6 +310,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct head_task *head = &eval->session->head.task;
     const struct head_task before = *head;
+    if (task_timer_expires(eval)) return;
     if (head->job == NULL && may_begin(eval)) head->job = job_create(eval, function);
     if (head->job == NULL) return;
 

@@ -53,7 +53,6 @@ struct job {
     bool checks_keys; /* Some keys of its snapshot may be locked. */
     struct read_snapshot *snapshot; /* NULL before and after it reads. */
     uint64_t executed_count;        /* The core's count of commands at its last slice. */
-    uint64_t queued_us;             /* The time that it has left to other such jobs. */
 
     struct lock_owner owner; /* Its age is 0 if it has read a snapshot from the start. */
     uint32_t at;             /* Its index in jobs.list. */

@@ -230,14 +230,12 @@ bool job_snapshot_schedule(struct job *job)
     /* Two of these could wait for each other in different shards. */
     if (job_is_distributed(job)) return true;
 
-    const uint64_t elapsed_us = (shard->core->now_ms - job->ran_ms) * 1000;
     const bool is_large = arena_size(&job->task.arena) > shard->config->memory_size / LARGE_SHARE;
     if (is_large && jobs->large_reader == NULL) jobs->large_reader = job;
 
     /* The large reader may be waiting for the index that this job has pinned. */
     const bool may_run = !is_large || jobs->large_reader == job || job->pinned != NULL;
-    job->queued_us += elapsed_us - (may_run ? elapsed_us / jobs->snapshot_count : 0);
-    if (!may_run) job->begun_ms += elapsed_us / 1000;
+    if (!may_run) job->begun_ms += shard->core->now_ms - job->ran_ms;
     return may_run;
 }
 
@@ -251,12 +249,6 @@ uint32_t job_snapshot_slice_units(struct job *job)
                            (executed_count - job->executed_count) * UNITS_PER_COMMAND;
     job->executed_count = executed_count;
     return units < full ? (uint32_t)units : full;
-}
-
-uint64_t job_snapshot_clock_ms(const struct shard *shard)
-{
-    const struct job *job = shard->jobs.running;
-    return shard->core->now_ms - (job != NULL ? job->queued_us / 1000 : 0);
 }
 
 /* ---- what a snapshot cannot serve ------------------------------------------------------------- */

@@ -34,9 +34,6 @@ const struct keydir_entry *job_snapshot_find(const struct shard *shard, uint16_t
                                              struct slice key);
 const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, struct slice key);
 
-/* The time for the timeout of a task. It runs only for the task's share of the time that such jobs divide. */
-uint64_t job_snapshot_clock_ms(const struct shard *shard);
-
 /* ---- for job.c and job_isolation.c ------------------------------------------------------------ */
 
 /* Call for each new job. Sets job.reads_snapshot. */

@@ -1,6 +1,7 @@
 #include "node/engine/jobs/task.h"
 
 #include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
@@ -194,10 +195,7 @@ static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
 static void check_limits(struct eval *eval)
 {
     const struct task *task = eval->task;
-    if (task->deadline_ms != 0 && job_snapshot_clock_ms(eval->shard) > task->deadline_ms)
-        task_fail(
-            eval,
-            "ERR Timeout limit was reached: narrow the query, or raise TIMEOUT or search-timeout");
+    task_timer_check(eval);
     check_reply(eval);
     check_memory(eval, arena_size(&task->arena), 0);
     if (eval->out->size - task->reply_begin > MEMORY_SMALL_SIZE &&
@@ -237,11 +235,6 @@ void task_expect(struct eval *eval, uint64_t units)
     if (eval->job == NULL && eval->whole == NULL && eval->write_set == NULL && !eval->wrote &&
         (int64_t)units > eval->task->units)
         task_exit(eval, TASK_LONG);
-}
-
-void task_set_timeout(struct eval *eval, uint64_t timeout_ms)
-{
-    eval->task->deadline_ms = timeout_ms != 0 ? job_snapshot_clock_ms(eval->shard) + timeout_ms : 0;
 }
 
 NOINLINE void task_await(struct eval *eval)

@@ -30,8 +30,6 @@ void task_keep_expiries(struct eval *eval);
 void task_work(struct eval *eval, uint64_t units);
 /* Announces at least @units of work. A task that would become a job meanwhile does so now, and repeats nothing. */
 void task_expect(struct eval *eval, uint64_t units);
-/* Makes a task that only reads fail if it still runs after @timeout_ms; 0: never. */
-void task_set_timeout(struct eval *eval, uint64_t timeout_ms);
 
 /* Allocates uninitialized, 8-byte aligned memory that lasts until the task ends. Too much fails with TOOBIG. */
 void *task_alloc(struct eval *eval, uint64_t size);

@@ -24,7 +24,7 @@ struct task {
     struct eval_mark mark; /* The state at the task's last pause. */
     int64_t units;         /* Work left until the next pause. */
     uint64_t reply_begin;
-    uint64_t deadline_ms;             /* See task_set_timeout(). */
+    uint64_t deadline_ms;             /* See task_timer.h; 0: none. */
     struct conversion_cost converted; /* Of a job: see conversion_reserve(). */
     uint32_t mask_count; /* Effects on masks of keyed blocks, which do not make a change large. */
     bool uses_delta;

@@ -1,6 +1,7 @@
 /* write_set_command.c - restarts a command as a job with a write set, and runs its function there. See write_set.h. */
 #include "node/engine/jobs/job_admission.h"
 #include "node/engine/jobs/task_run.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/jobs/write_set.h"
 #include "node/engine/view.h"
 #include "node/runtime/context.h"
@@ -38,6 +39,7 @@ static bool may_begin(struct eval *eval)
 
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))
 {
+    if (task_timer_expires(eval)) return;
     eval_defer(eval, WAIT_ADMISSION);
     if (eval->session->head.task.job != NULL || may_begin(eval)) job_run(eval, function);
 }

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/acl/login.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
 #include "node/replication/bus/report.h"
 #include "node/replication/forwarding/relay.h"
@@ -71,7 +72,7 @@ static struct pending_request *push(struct session *session, struct slice reques
 static void pop(struct session *session)
 {
     if (session->forward.unsent == session->forward.queue.count) session->forward.unsent--;
-    session->forward.failing_ms = 0;
+    session->forward.failing_ms = session->forward.age_ms = 0;
     pending_pop(&session->forward.queue);
 }
 
@@ -192,6 +193,10 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
     forward->is_exec = command->kind == COMMAND_TRANSACTION;
     forward->may_block = (command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command);
     forward->retry = (uint8_t)pending_retry_of(command);
+    if (command->plan == PLAN_SEARCH && session->forward.queue.count == 1) {
+        const uint64_t age_ms = task_timer_age_ms(session, core->now_ms);
+        session->forward.age_ms = age_ms < UINT32_MAX ? (uint32_t)age_ms : UINT32_MAX;
+    }
     return true;
 }
 
@@ -220,14 +225,17 @@ static void write_forward(const struct core *core, const struct session *session
                              peer->level >= WIRE_LEVEL_LARGE &&
                              pending_has_write(&session->forward.queue);
     const bool has_term = peer->level >= WIRE_LEVEL_LARGE;
+    const bool has_age = session->forward.age_ms != 0 && peer->level >= WIRE_LEVEL_FINALIZE &&
+                         session->forward.unsent == session->forward.queue.count;
     buf_u64(out, session->id);
     buf_u32(out, session->forward.epoch);
     buf_u64(out, session->forward.number);
-    buf_u32(out, count);
+    buf_u32(out, has_age ? count | FORWARD_HAS_AGE : count);
     buf_u8(out, (uint8_t)(session->protocol | (wants_index ? FORWARD_WANTS_INDEX : 0) |
                           (has_term ? FORWARD_HAS_TERM : 0) |
                           (uint32_t)first_database(session) << FORWARD_DATABASE_SHIFT));
     if (has_term) buf_u64(out, replica_term(core->shard->replica));
+    if (has_age) buf_u32(out, session->forward.age_ms);
 }
 
 /* A request that is too big for a whole frame. Its bytes are fetched when they leave; until it is answered they stay

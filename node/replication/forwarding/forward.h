@@ -57,6 +57,10 @@ static inline bool forward_knows_database(const struct peer *leader, const struc
  * before the requests. That counts as its response to a quorum check for them (replica_read_has_quorum()). */
 #define FORWARD_HAS_TERM 4u
 
+/* From WIRE_LEVEL_FINALIZE on, the origin may set FORWARD_HAS_AGE in the count, and put a u32 before the requests: the
+ * milliseconds of its timeout that the first one has used (node/engine/jobs/task_timer.h). */
+#define FORWARD_HAS_AGE 0x80000000u
+
 /* If the shard does not own the request's slot, the reply of FORWARD_MOVED is one byte, the probable owner. The origin
  * then dispatches the request again. */
 enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };

@@ -2,6 +2,7 @@
 
 #include "node/acl/login.h"
 #include "node/engine/session_head.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/replication/forwarding/forward.h"
@@ -126,10 +127,12 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     const uint64_t id = reader_u64(&reader);
     const uint32_t epoch = reader_u32(&reader);
     const uint64_t number = reader_u64(&reader);
-    const uint32_t count = reader_u32(&reader);
+    const uint32_t flagged_count = reader_u32(&reader);
+    const uint32_t count = flagged_count & ~FORWARD_HAS_AGE;
     const uint8_t mode = reader_u8(&reader);
     const uint8_t protocol = mode % FORWARD_HAS_TERM;
     const uint64_t term = (mode & FORWARD_HAS_TERM) != 0 ? reader_u64(&reader) : 0;
+    const uint32_t age_ms = count != flagged_count ? reader_u32(&reader) : 0;
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
     /* A connection may break between a login and its requests. Those requests must not run as the user default. */
     const bool sends_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
@@ -148,6 +151,7 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
         core->stats.forwarded_in_total += count;
         core->stats.commands_total += count;
     }
+    if (age_ms != 0 && session_input(proxy) == 0) task_timer_set_age(proxy, core->now_ms, age_ms);
     buf_append(&proxy->in, reader.at, (uint64_t)(reader.end - reader.at));
     sessions_mark_ready(core, proxy);
     return OK;

@@ -5,6 +5,7 @@
  * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
 #include "node/acl/login.h"
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
 #include "node/search/search_open.h"
 #include "node/search/search_page.h"
@@ -128,7 +129,6 @@ static bool select_page(struct planner *planner, struct search_result *result)
         if (bytes.size == 0) operation_give_up(planner->job, shard);
         search_result_merge(result, shard, bytes);
     }
-    search_start_timer(search);
     search_result_finish(result);
     return true;
 }
@@ -157,27 +157,37 @@ static bool fetch_fields(struct planner *planner, const struct search *search,
     return true;
 }
 
+/* Appends the client's @reply. False after an error reply. */
+static bool execute(struct planner *planner, struct search *search, struct buf *reply)
+{
+    struct search_result result;
+    bool has_old_leader = false;
+    search_exclude_build(search);
+    const bool is_built = await_build(planner, search, &has_old_leader);
+    search_start_timer(search);
+    if (!is_built || (has_old_leader && !use_legacy_rows(planner, &search->request))) return false;
+
+    planner_lock_database(planner);
+    search_result_open(&result, search);
+    if (!select_page(planner, &result) || !fetch_fields(planner, search, &result.rows))
+        return false;
+    search_result_reply(&result, planner->part, reply);
+    return true;
+}
+
 void planner_search(struct planner *planner)
 {
     struct eval *part = planner->part;
     struct search search;
-    struct search_result result;
     if (!search_open(&search, planner->job, part->selected, part->args[1]) ||
         !search_parse(&search, part->args, part->count)) {
         eval_error(part, search.error);
         return;
     }
-    bool has_old_leader = false;
-    if (!await_build(planner, &search, &has_old_leader)) return;
-    if (has_old_leader && !use_legacy_rows(planner, &search.request)) return;
-    planner_lock_database(planner);
-
     struct buf *reply = task_buf(planner->job);
-    search_result_open(&result, &search);
-    const bool has_rows = select_page(planner, &result) &&
-                          fetch_fields(planner, &search, &result.rows);
-    if (has_rows) search_result_reply(&result, part, reply);
-    task_set_timeout(planner->job, 0);
+    search_start_timer(&search);
+    const bool has_rows = execute(planner, &search, reply);
+    task_timer_stop(planner->job);
     if (!has_rows) return;
     planner_check_reply_size(planner, reply->size);
     coordinator_release(&planner->coordinator);
