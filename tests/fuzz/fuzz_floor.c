@@ -40,6 +40,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint64_t work_ns = 0;
     struct slice plan;
     if (validated_search_decode(reply.body, &work_ns, &plan)) add_plans(plan);
+    CHECK(validated_search_timer_of(reply.body).timeout_ms <= INT64_MAX);
 
     reader = reader_of(reply.body);
     reader = reader_of(reply_read_string(&reader, RESP_BULK));

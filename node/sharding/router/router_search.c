@@ -1,12 +1,14 @@
 #include "node/sharding/router/router_search.h"
 
 #include "node/commands/command.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/sharding.h"
 #include "node/search/search_page.h"
 #include "node/search/search_result.h"
 #include "node/sharding/router/router_split.h"
+#include "node/sharding/router/router_timer.h"
 #include "node/transactions/validation/validated_search.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -45,6 +47,7 @@ struct router_search {
     struct buf error; /* The reply, unless it is empty. */
     struct rpc cut;
     struct router_backoff backoff, drain;
+    struct router_timer timer;
 };
 
 static struct router_client *client_of(const struct session *session)
@@ -152,7 +155,7 @@ static void send_to(struct router_client *client, const struct call *call,
                     enum validated_search_step step, uint64_t shards, struct slice plan)
 {
     struct buf args = {0};
-    resp_put_bulk(&args, slice_of(&(uint8_t){(uint8_t)step}, 1));
+    router_timer_put_step(&client->search->timer, client, step, &args);
     resp_put_bulk(&args, plan);
     for (uint32_t i = 0; i < call->count; i++) resp_put_bulk(&args, call->args[i]);
     ROUTER_EACH(shard, shards)
@@ -280,6 +283,7 @@ static bool poll_round(struct router_client *client, const struct call *call)
     struct router_search *search = client->search;
     const struct router_round *round = client->round;
     router_round_poll(client);
+    router_timer_follow(&search->timer, client);
     if (round->changed != 0 && search->drain.retry_ms == 0)
         search->drain.retry_ms = client->router->core->now_ms + DRAIN_MS;
 
@@ -451,6 +455,10 @@ NOINLINE enum router_result router_search_dispatch(struct router *router, struct
     const struct router_search *search = client->search;
     while (search->stage < STAGE_MERGE && search->error.size == 0) {
         if (advance(client, call)) continue;
+        if (router_timer_is_over(&search->timer, client)) {
+            resp_put_error(&client->search->error, TASK_TIMER_TEXT);
+            break;
+        }
         session_defer(session, WAIT_SHARD);
         return ROUTER_LATER;
     }

@@ -4,6 +4,7 @@
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/engine/jobs/job_snapshot.h"
+#include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
 #include "node/metrics/commandstats.h"
 #include "node/runtime/reply_scan.h"
@@ -12,18 +13,51 @@
 #include "node/transactions/validation/floor.h"
 
 #define COMMAND_AT 4u
+#define HAS_TIMER (UINT64_C(1) << 63)
+#define TIMER_SIZE 17u
+#define TIMED_STEP_SIZE 9u
 #define MALFORMED_TEXT "ERR another node has sent a malformed search"
 
 /* ---- encoding -------------------------------------------------------------------------------- */
 
+static bool decode(struct slice body, uint64_t *work_ns, struct validated_search_timer *timer,
+                   struct slice *data)
+{
+    struct reader outer = reader_of(body);
+    const struct slice bytes = reply_read_string(&outer, RESP_BULK);
+    if (outer.bad) return false;
+
+    struct reader reader = reader_of(bytes);
+    const uint64_t work = reader_u64(&reader);
+    if ((work & HAS_TIMER) != 0) {
+        timer->timeout_ms = reader_u64(&reader) & INT64_MAX;
+        timer->used_ms = reader_u64(&reader);
+        timer->is_explicit = reader_u8(&reader) != 0;
+    }
+    *work_ns = work & ~HAS_TIMER;
+    *data = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
+    return !reader.bad;
+}
+
+struct validated_search_timer validated_search_timer_of(struct slice body)
+{
+    struct validated_search_timer timer = {0};
+    struct slice data;
+    uint64_t work_ns = 0;
+    return decode(body, &work_ns, &timer, &data) ? timer : (struct validated_search_timer){0};
+}
+
 bool validated_search_decode(struct slice body, uint64_t *work_ns, struct slice *data)
 {
-    struct reader reader = reader_of(body);
-    const struct slice bytes = reply_read_string(&reader, RESP_BULK);
-    if (reader.bad || bytes.size < sizeof *work_ns) return false;
-    *work_ns = get_u64(bytes.data);
-    *data = slice_of(bytes.data + sizeof *work_ns, bytes.size - sizeof *work_ns);
-    return true;
+    return decode(body, work_ns, &(struct validated_search_timer){0}, data);
+}
+
+static void put_timer(const struct search *search, uint8_t bytes[TIMER_SIZE])
+{
+    put_u64(bytes, search_time_limit_ms(search));
+    put_u64(bytes + 8, task_timer_age_ms(search->eval->session, search->eval->core->now_ms));
+    bytes[16] = search->request.timeout_ms != SEARCH_DEFAULT_TIMEOUT &&
+                search->request.timeout_ms != 0;
 }
 
 bool validated_search_add_plan(struct buf *sum, struct slice plan)
@@ -100,6 +134,8 @@ static bool open_search(struct search *search, struct eval *eval, struct reader 
         task_fail(eval, search->error);
     search->place = catalog_index(command, NULL);
     search->is_validated = true;
+    if (eval->args[2].size == TIMED_STEP_SIZE) search->earlier_ms = get_u64(eval->args[2].data + 1);
+    search_start_timer(search);
     return exists;
 }
 
@@ -158,10 +194,10 @@ static bool put_fields(struct search *search, struct reader plan, const struct f
     return !floor_is_obsolete(eval, floor);
 }
 
-static enum floor_verdict run_step(struct eval *eval, uint8_t step, const struct floor *floor,
+static enum floor_verdict run_step(struct search *search, uint8_t step, const struct floor *floor,
                                    struct buf *out)
 {
-    struct search search;
+    struct eval *eval = search->eval;
     const bool uses_cut = step == VALIDATED_SEARCH_PLAN_CUT ||
                           step == VALIDATED_SEARCH_SELECT_CUT || step == VALIDATED_SEARCH_FETCH_CUT;
     bool is_unchanged = true;
@@ -171,36 +207,41 @@ static enum floor_verdict run_step(struct eval *eval, uint8_t step, const struct
     const bool selects = step == VALIDATED_SEARCH_SELECT || step == VALIDATED_SEARCH_SELECT_CUT;
     const bool fetches = step == VALIDATED_SEARCH_FETCH || step == VALIDATED_SEARCH_FETCH_CUT;
     struct reader plan = reader_of(eval->args[3]);
-    const bool exists = open_search(&search, eval, selects || fetches ? &plan : NULL);
+    const bool exists = open_search(search, eval, selects || fetches ? &plan : NULL);
     if (selects) {
-        is_unchanged = exists && put_rows(&search, plan, floor, uses_cut, out);
+        is_unchanged = exists && put_rows(search, plan, floor, uses_cut, out);
     } else if (fetches) {
-        is_unchanged = exists && put_fields(&search, plan, floor, uses_cut, out);
+        is_unchanged = exists && put_fields(search, plan, floor, uses_cut, out);
     } else if (exists) {
-        put_plan(&search, uses_cut, out);
+        put_plan(search, uses_cut, out);
     } else {
         buf_sized(out, slice_text(""));
     }
-    search_release(&search);
+    search_release(search);
     return is_unchanged ? FLOOR_UNCHANGED : FLOOR_CHANGED;
 }
 
 void validated_search_command(struct eval *eval)
 {
     struct floor floor;
+    struct search search = {.eval = eval};
+    const bool is_timed = eval->args[2].size == TIMED_STEP_SIZE;
     struct buf *body = task_buf(eval);
     /* The session has the time of a job's earlier slices. */
     const struct commandstats_timer timer = commandstats_timer_start(eval->core, eval->session,
                                                                      eval->job == NULL);
     if (eval->shard->ownership == NULL || !floor_decode(eval->args[1], &floor) ||
-        eval->args[2].size != 1)
+        (eval->args[2].size != 1 && !is_timed))
         task_fail(eval, MALFORMED_TEXT);
 
-    buf_u64(body, 0);
-    const enum floor_verdict verdict = run_step(eval, eval->args[2].data[0], &floor, body);
-    if (verdict != FLOOR_UNCHANGED) body->size = sizeof(uint64_t);
-    put_u64(body->data,
-            eval->session->work_ns + commandstats_timer_read(eval->core, eval->session, timer));
+    const uint64_t header_size = sizeof(uint64_t) + (is_timed ? TIMER_SIZE : 0);
+    (void)buf_extend(body, header_size); /* It is filled in below. */
+    const enum floor_verdict verdict = run_step(&search, eval->args[2].data[0], &floor, body);
+    if (verdict != FLOOR_UNCHANGED) body->size = header_size;
+    const uint64_t work_ns = eval->session->work_ns +
+                             commandstats_timer_read(eval->core, eval->session, timer);
+    put_u64(body->data, is_timed ? work_ns | HAS_TIMER : work_ns);
+    if (is_timed) put_timer(&search, body->data + sizeof(uint64_t));
     floor_begin_reply(eval, verdict);
     buf_printf(eval->out, "$%llu\r\n", (unsigned long long)body->size);
     task_append(eval, eval->out, buf_slice(body));

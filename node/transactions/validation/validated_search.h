@@ -1,10 +1,14 @@
 /* validated_search.h - one shard's part of a search of a split database (node/sharding/router/router_search.h). Any
  * replica may execute it, and it takes no locks.
  *
- *   request   VALIDATED_SEARCH_COMMAND   floor (floor.h)   u8 step   plan   the client's command...
+ *   request   VALIDATED_SEARCH_COMMAND   floor (floor.h)   step   plan   the client's command...
+ *   step      u8 enum validated_search_step, and from WIRE_LEVEL_FINALIZE on, u64 milliseconds that it has taken
  *   plan      sized header   u64 for each of the statistics (node/search/search_match.h)
  *   header    rules (node/search/search_rules.h)   definition of the index
  *   body      a string: u64 nanoseconds of work, and then a plan, a result (node/search/search_result.h) or fields
+ *   timer     u64 timeout   u64 milliseconds of it that this part has used   u8 1 if the client has given it
+ *
+ * If the step has a time, the top bit of the work is set, and the timer follows the work.
  *
  * The first two steps ignore the floor and the plan, and return this shard's plan. The others get the sum of the plans,
  * and follow its rules. For a fetch, a request (node/search/search_page.h) replaces the statistics.
@@ -30,6 +34,14 @@ enum validated_search_step {
     VALIDATED_SEARCH_FETCH_CUT = 'F',
 };
 
+/* All zero: the shard has reported none. */
+struct validated_search_timer {
+    uint64_t timeout_ms; /* 0: none. */
+    uint64_t used_ms;
+    bool is_explicit; /* It includes the wait for a build of the index. */
+};
+
+struct validated_search_timer validated_search_timer_of(struct slice body);
 /* False if @body is malformed. @data borrows from it. */
 bool validated_search_decode(struct slice body, uint64_t *work_ns, struct slice *data);
 /* Adds @plan to @sum, which is empty at first. False if it is malformed, or has another header. */
