@@ -80,7 +80,7 @@ void store_files(struct store *store, void (*visit)(void *context, const struct 
 
 /* A pin keeps replaced files readable until it is released or becomes void. The pin limit is the larger of the
  * retention and a quarter of the live data. Both functions return the pin, or 0 if STORE_PINS_MAX exist. */
-#define STORE_PINS_MAX 144u
+#define STORE_PINS_MAX 208u
 /* For reads at old revisions: keeps all present and future files, and becomes void above the pin limit. */
 uint64_t store_pin(struct store *store);
 /* For snapshot transfers and backups (store_piece_begin()): keeps the files of the present manifest. Above the pin

@@ -222,6 +222,9 @@ bool distributed_may_begin(struct eval *eval)
     }
     if (!read_admission_request(eval)) return false;
     /* The command holds no locks yet, so it can wait for any time. */
+    if (job_admission_is_search(eval) &&
+        !job_admission_request(eval, JOB_POOL_DISTRIBUTED_SEARCHES))
+        return false;
     if (!job_admission_request(eval, JOB_POOL_COORDINATORS)) return false;
     return !ownership_is_paused(shard) || eval_defer(eval, WAIT_MIGRATION);
 }

@@ -1,5 +1,6 @@
 #include "node/engine/read_snapshot.h"
 
+#include "node/engine/jobs/job_admission.h"
 #include "node/engine/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -12,7 +13,8 @@
 #define RETAINED_MS 1000u
 #define RETAINED_MAX 8u
 
-STATIC_CHECK(2 * (JOBS_SNAPSHOT_MAX + RETAINED_MAX) + STORE_PASTS_MAX + 16 <= STORE_PINS_MAX,
+STATIC_CHECK(2 * (JOBS_SNAPSHOT_MAX + 2 * JOBS_SEARCH_MAX + RETAINED_MAX) + STORE_PASTS_MAX + 16 <=
+                 STORE_PINS_MAX,
              "snapshots leave pins for backups and replication");
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -252,6 +254,12 @@ static void lose_largest(struct read_snapshots *snapshots)
     if (largest != NULL) largest->loss = READ_SNAPSHOT_TOO_LARGE;
 }
 
+/* The search for which a snapshot is retained may be waiting for a place. */
+static bool may_be_awaited(const struct shard *shard)
+{
+    return job_admission_has_waiters(shard, JOB_POOL_SEARCHES);
+}
+
 NOINLINE void read_snapshots_turn(struct shard *shard)
 {
     if (!fits(shard, read_snapshots_size(&shard->snapshots))) lose_largest(&shard->snapshots);
@@ -260,7 +268,8 @@ NOINLINE void read_snapshots_turn(struct shard *shard)
         next = at->next;
         if (!read_snapshot_is_kept(at)) {
             release(shard, at);
-        } else if (at->retained_ms != 0 && shard->core->now_ms >= at->retained_ms) {
+        } else if (at->retained_ms != 0 && shard->core->now_ms >= at->retained_ms &&
+                   !may_be_awaited(shard)) {
             end_retention(shard, at);
         }
     }
@@ -278,5 +287,6 @@ void read_snapshots_check(const struct shard *shard)
         revision = snapshot->revision;
         reader_count += snapshot->reader_count;
     }
-    CHECK(reader_count <= shard->jobs.snapshot_count + shard->jobs.distributed_snapshot_count);
+    CHECK(reader_count <= shard->jobs.snapshot_count + shard->jobs.distributed_snapshot_count +
+                              shard->jobs.search_count + shard->jobs.distributed_search_count);
 }

@@ -63,6 +63,8 @@ struct head_task {
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;
     uint8_t snapshot_count;       /* Its attempts to read a snapshot (job_snapshot.h). */
+    uint8_t shortage_count;       /* Those of a search that have run out of memory. */
+    bool has_search;              /* It is a transaction with a search. */
     bool needs_leader;            /* A search that this replica cannot serve. */
     bool is_overdue;              /* It has been in queues for longer than queue-timeout. */
     uint8_t orphan;               /* enum head_orphan */

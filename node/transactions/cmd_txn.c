@@ -296,6 +296,7 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
         if (part.publishes && !is_valid_message(eval, &part)) return false;
         if (part.count == 0) continue;
         command = command_find_again(part.args[0], command);
+        eval->session->head.task.has_search |= command != NULL && command->plan == PLAN_SEARCH;
         if (command == NULL || !cmd_kv_txn_may_write(command, part.args, part.count)) continue;
         if ((eval->command->flags & CMD_WRITE) == 0) return false;
     }
@@ -374,6 +375,16 @@ static bool watches_hold(struct eval *eval, const struct slice *watched, uint32_
     return holds;
 }
 
+/* Only a job reads the commands of a large transaction. If it finds a search, it has taken the wrong kind of place. */
+static void require_place(struct eval *eval)
+{
+    struct job *job = eval->write_set->job->job;
+    if (!eval->session->head.task.has_search || job_is_search(job)) return;
+    write_set_leave(eval->write_set);
+    job_abort(job);
+    job_exit_if_aborted(job);
+}
+
 static void exec_parts(struct eval *eval, struct unpacked *unpacked)
 {
     struct cmd_parts parts;
@@ -384,6 +395,7 @@ static void exec_parts(struct eval *eval, struct unpacked *unpacked)
         eval_error(eval, "ERR malformed transaction");
         return;
     }
+    if (eval->write_set != NULL) require_place(eval);
     if (!cmd_parts_fit(eval, parts.count) || !is_allowed(eval, watched, watches, &parts)) return;
     if (!watches_hold(eval, watched, watches)) {
         resp_put_null_array(eval->out, eval->protocol);

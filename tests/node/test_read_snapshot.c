@@ -51,7 +51,8 @@ static char *suspend(int client, const char *read, uint32_t slices)
     fixture.config.slice_units = 8;
     post(client, read);
     UNTIL(job_of(client) != NULL && job_of(client)->snapshot != NULL)
-    pass(slices);
+    /* Searches share their slices. */
+    pass(slices * (job_is_search(job_of(client)) ? shard()->jobs.search_count : 1));
     assert_non_null(job_of(client));
     (void)distributed_restart_of(job_of(client)->eval.session); /* Only such a session is parked. */
     job_of(client)->is_asleep = true;

@@ -1,6 +1,7 @@
 #include "node/engine/jobs/job.h"
 
 #include "node/engine/jobs/job_inner.h"
+#include "node/engine/jobs/job_schedule.h"
 #include "node/engine/jobs/task_timer.h"
 #include "node/engine/jobs/uploads.h"
 #include "node/engine/locks/lock_queue.h"
@@ -25,8 +26,7 @@
 #define COPY_SIZE (2u * MIB) /* Arguments copied in one iteration. */
 #define COPY_OVERHEAD_SIZE 64u
 #define ROOM_SIZE (12u * KIB) /* A small job allocates no other task memory. */
-#define LIST_CAPACITY (JOBS_MAX + JOBS_SNAPSHOT_MAX + JOBS_DISTRIBUTED_MAX)
-#define SLICE_UNITS_MIN 64
+#define LIST_CAPACITY (JOBS_MAX + JOBS_SNAPSHOT_MAX + JOBS_SEARCH_MAX + JOBS_DISTRIBUTED_MAX)
 #define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
 static void job_function(struct eval *eval)
@@ -84,7 +84,20 @@ static void add_to_list(struct jobs *jobs, struct job *job)
     job->is_shared = head->task.restart->is_shared;
     job->uses_table = true;
     jobs->distributed_count++;
-    if (is_coordinator(job)) job->eval.shard->distributed.coordinator_count++;
+    if (!is_coordinator(job)) return;
+    job->eval.shard->distributed.coordinator_count++;
+    jobs->search_coordinator_count += job->is_search;
+}
+
+uint32_t *job_place_count(const struct job *job)
+{
+    struct jobs *jobs = &job->eval.shard->jobs;
+    if (!job_is_distributed(job)) {
+        if (job->is_search) return &jobs->search_count;
+        return job->reads_snapshot ? &jobs->snapshot_count : NULL;
+    }
+    if (!job->reads_snapshot) return NULL;
+    return job->is_search ? &jobs->distributed_search_count : &jobs->distributed_snapshot_count;
 }
 
 /* A job has an age from its start, so it never yields to a command that arrives while it runs. */
@@ -123,12 +136,14 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
                                  .uses_delta = eval->session->head.task.is_large},
                         .fiber = fiber_reuse(fiber, job_main, job),
                         .function = function,
+                        .is_search = job_admission_is_search(eval),
                         .wait = WAIT_RUNNING,
                         .created_ms = eval->core->now_ms,
                         .begun_ms = eval->core->now_ms,
                         .ran_ms = eval->core->now_ms};
     add_to_list(&shard->jobs, job);
     job_snapshot_create(job);
+    if (job_place_count(job) != NULL) ++*job_place_count(job);
     init_owner(job);
     job_isolation_open(job);
     job->eval.waits = false;
@@ -191,6 +206,8 @@ void job_drop(struct job *job)
         jobs->distributed_count--;
         if (!job->is_complete) head->restart->is_distributed = head->is_long = false;
     }
+    if (job_place_count(job) != NULL) --*job_place_count(job);
+    job_schedule_drop(job);
     if (job->reads_snapshot) job_snapshot_drop(job);
     /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
@@ -200,6 +217,7 @@ void job_drop(struct job *job)
     if (is_coordinator(job)) {
         CHECK(shard->distributed.coordinator_count > 0);
         shard->distributed.coordinator_count--;
+        jobs->search_coordinator_count -= job->is_search;
         read_admission_release(&head->restart->read);
     }
     job_admission_wake(shard);
@@ -223,6 +241,7 @@ void job_free(struct job *job)
 static bool may_begin(struct eval *eval)
 {
     if (distributed_is_promoted(&eval->session->head)) return true; /* The caller has checked. */
+    if (job_admission_is_search(eval)) return job_admission_request(eval, JOB_POOL_SEARCHES);
     return job_admission_request(eval, job_snapshot_is_wanted(eval) ? JOB_POOL_SNAPSHOTS
                                                                     : JOB_POOL_ORDINARY);
 }
@@ -261,7 +280,7 @@ static bool run_slice(struct job *job)
     const struct batches *batches = &shard->batches;
     const uint64_t now_ms = shard->core->now_ms;
     if (job_is_idle(job)) return false;
-    const bool may_run = !job->reads_snapshot || job_snapshot_schedule(job);
+    const bool may_run = job_schedule_has_memory(job);
     if (job->wanted_all != job->held_all || job->poll_ms != 0 || job->is_timer_stopped)
         job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
@@ -275,11 +294,9 @@ static bool run_slice(struct job *job)
              batches->in_flight_size > IN_FLIGHT_SIZE_MAX))
             return false;
         job->task.mark = eval_here(&job->eval);
-        job->task.units = (job->reads_snapshot ? job_snapshot_slice_units(job)
-                                               : shard->config->slice_units) /
-                          shard->jobs.count;
-        if (job->task.units < SLICE_UNITS_MIN) job->task.units = SLICE_UNITS_MIN;
+        if (!job_schedule_begin_slice(job)) return false;
         const bool has_ended = resume(job);
+        job_schedule_end_slice(job);
         if (!has_ended) job_track_changes(job);
         if (!job_is_aborted(job)) return has_ended;
         eval_rollback(&job->eval, &job->task.mark);
@@ -350,6 +367,11 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
 bool job_is_distributed(const struct job *job)
 {
     return job->priority != 0;
+}
+
+bool job_is_search(const struct job *job)
+{
+    return job->is_search;
 }
 
 bool job_is_complete(const struct job *job)
@@ -560,12 +582,30 @@ void jobs_close(struct shard *shard)
     jobs->untouched = NULL;
 }
 
+/* A leak would leave commands waiting for a place forever. */
+static void check_places(const struct jobs *jobs)
+{
+    const uint32_t *const counts[] = {&jobs->snapshot_count, &jobs->distributed_snapshot_count,
+                                      &jobs->search_count, &jobs->distributed_search_count};
+    for (uint32_t kind = 0; kind < sizeof counts / sizeof counts[0]; kind++) {
+        uint32_t count = 0;
+        for (uint32_t i = 0; i < jobs->count; i++)
+            count += job_place_count(jobs->list[i]) == counts[kind];
+        CHECK(count == *counts[kind]);
+    }
+    CHECK(jobs->search_count <= JOBS_SEARCH_MAX);
+    CHECK(jobs->distributed_search_count <= JOBS_SEARCH_MAX);
+    CHECK(jobs->search_coordinator_count <= jobs->distributed_count);
+    CHECK(jobs->search_write_set_count <= jobs->search_count);
+}
+
 void jobs_check(const struct shard *shard)
 {
     const struct jobs *jobs = &shard->jobs;
     bool is_any_fixed = false;
     CHECK(jobs->running == NULL);
     CHECK(!jobs->is_hit);
+    check_places(jobs);
     if (jobs->write_set_count == 0) CHECK(jobs->write_set_size == 0);
     CHECK(jobs->script_count <= jobs->write_set_count);
     for (uint32_t i = 0; i < jobs->count; i++) {

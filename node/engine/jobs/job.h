@@ -31,8 +31,10 @@
 #include "storage/format/moment.h"
 #include "node/session/wait_reason.h"
 
-#define JOBS_MAX 8u /* Not counting the next two kinds. */
+#define JOBS_MAX 8u /* Not counting the next kinds. */
 #define JOBS_SNAPSHOT_MAX 32u
+/* Searches, and transactions with one, have places of their own. So many distributed ones may have a snapshot too. */
+#define JOBS_SEARCH_MAX 16u
 #define JOBS_DISTRIBUTED_MAX 1024u
 
 struct eval;
@@ -47,8 +49,11 @@ struct jobs {
     uint32_t count, distributed_count, snapshot_count;
     uint32_t
         distributed_snapshot_count; /* Distributed jobs with a snapshot, which those exclude. */
-    uint32_t scanned_count;         /* The jobs after these have all their locks in one table. */
-    struct job *running;            /* The job whose slice is executing; NULL: none. */
+    /* The same two for searches. Those exclude them, and the first also counts the ones without a snapshot. */
+    uint32_t search_count, distributed_search_count;
+    uint32_t search_coordinator_count;
+    uint32_t scanned_count; /* The jobs after these have all their locks in one table. */
+    struct job *running;    /* The job whose slice is executing; NULL: none. */
     /* Sessions whose jobs sleep. They run only once per check_ms, so that their commands can be canceled. It is
      * initialized along with the list of jobs. */
     struct list parked;
@@ -67,7 +72,8 @@ struct jobs {
     uint64_t queued_size;              /* Memory of those, and of this node's open transactions. */
     uint64_t write_set_size;           /* Memory of all write sets. */
     uint32_t write_set_count;          /* Number of jobs that have one (write_set.h). */
-    uint32_t snapshot_write_set_count; /* Those of them that read a snapshot. */
+    uint32_t snapshot_write_set_count; /* Those of them that read a snapshot, except searches. */
+    uint32_t search_write_set_count;   /* Those of search_count. */
     uint64_t write_set_id;             /* Next collection number for those jobs. */
     uint32_t script_count;             /* Number of those jobs that have a Lua machine. */
     uint64_t kill_count;               /* Number of requests to kill their scripts. */
@@ -79,7 +85,9 @@ struct jobs {
     bool has_called_time;
     /* Keys read by scripts of the current command: u8 database, sized key. An empty key means all keys. */
     struct buf reads;
-    const struct job *large_reader; /* See job_snapshot_schedule(); may be NULL. */
+    struct job *large_reader, *large_search; /* See job_schedule.h; may be NULL. */
+    uint64_t
+        reader_turn; /* The last iteration in which a snapshot read other than a search wanted more CPU time. */
     uint64_t *untouched; /* Stands in for batches.touched in write sets, where nobody reads it. */
 };
 
@@ -91,6 +99,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval));
 void job_drop(struct job *job);
 
 bool job_is_distributed(const struct job *job);
+bool job_is_search(const struct job *job); /* It has the place of a search. */
 /* For a cleanup function: true if the job has produced its command's reply. */
 bool job_is_complete(const struct job *job);
 /* The job's copy of the command, and its running time, excluding waits for other jobs. */

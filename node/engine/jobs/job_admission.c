@@ -5,6 +5,8 @@
 
 #define SCRIPTS_MAX 4u
 #define WRITE_SETS_MAX (JOBS_MAX - 2) /* The other jobs are left to collection commands. */
+/* The searches of two shards can have their snapshots in a third. */
+#define SEARCH_COORDINATORS_MAX (JOBS_SEARCH_MAX / 2)
 
 /* A transaction may start a script after its admission, so a pool can be overdrawn. */
 static uint32_t left_of(uint32_t max, uint32_t used)
@@ -23,13 +25,18 @@ static uint32_t free_count(const struct shard *shard, enum job_pool pool)
         return left_of(DISTRIBUTED_SCRIPTS_MAX, distributed->script_count);
     case JOB_POOL_WRITE_SETS:
         return left_of(WRITE_SETS_MAX, jobs->write_set_count - distributed->write_set_count -
-                                           jobs->snapshot_write_set_count);
+                                           jobs->snapshot_write_set_count -
+                                           jobs->search_write_set_count);
     case JOB_POOL_SNAPSHOT_WRITE_SETS:
         return left_of(WRITE_SETS_MAX, jobs->snapshot_write_set_count);
     case JOB_POOL_ORDINARY:
-        return left_of(JOBS_MAX, jobs->count - jobs->distributed_count - jobs->snapshot_count);
+        return left_of(JOBS_MAX, jobs->count - jobs->distributed_count - jobs->snapshot_count -
+                                     jobs->search_count);
     case JOB_POOL_SNAPSHOTS:
         return left_of(JOBS_SNAPSHOT_MAX, jobs->snapshot_count + jobs->distributed_snapshot_count);
+    case JOB_POOL_SEARCHES: return left_of(JOBS_SEARCH_MAX, jobs->search_count);
+    case JOB_POOL_DISTRIBUTED_SEARCHES:
+        return left_of(SEARCH_COORDINATORS_MAX, jobs->search_coordinator_count);
     default:
         CHECK(pool == JOB_POOL_COORDINATORS);
         return left_of(DISTRIBUTED_COORDINATORS_MAX, distributed->coordinator_count);
@@ -50,14 +57,26 @@ static bool has_slot(const struct eval *eval, enum job_pool pool)
     return count > 0;
 }
 
+bool job_admission_is_search(const struct eval *eval)
+{
+    return eval->command->plan == PLAN_SEARCH || eval->session->head.task.has_search;
+}
+
 bool job_admission_request(struct eval *eval, enum job_pool pool)
 {
     CHECK(eval->session->head.task.job == NULL);
     if (lock_waiter_keeps_waiting(eval)) return false;
     if (has_slot(eval, pool)) return true;
     lock_waiter_park_in_pool(eval, pool);
+    /* Whoever queues behind its claims would wait for other searches. */
+    if (job_admission_is_search(eval)) lock_claims_drop(lock_waiter_find(eval->session));
     job_admission_leave(eval->session, pool + 1);
     return false;
+}
+
+bool job_admission_has_waiters(const struct shard *shard, enum job_pool pool)
+{
+    return shard->jobs.waiters != NULL && !list_empty(&shard->jobs.waiters->pools[pool]);
 }
 
 static void wake_pool(struct shard *shard, enum job_pool pool)

@@ -20,12 +20,17 @@ enum job_pool {
     JOB_POOL_SNAPSHOT_WRITE_SETS,
     JOB_POOL_ORDINARY,
     JOB_POOL_SNAPSHOTS,
+    JOB_POOL_SEARCHES,
+    JOB_POOL_DISTRIBUTED_SEARCHES,
     JOB_POOL_COORDINATORS,
     JOB_POOLS,
 };
 
+/* True if the outermost command @eval is known to search. It then needs a slot only in the pools for searches. */
+bool job_admission_is_search(const struct eval *eval);
 /* False if the command @eval is parked instead, also if it still waits for a lock. */
 bool job_admission_request(struct eval *eval, enum job_pool pool);
+bool job_admission_has_waiters(const struct shard *shard, enum job_pool pool);
 /* The command of @session gives up its places in the pools from @first on. */
 void job_admission_leave(struct session *session, enum job_pool first);
 /* Call when a job has returned its slots. */

@@ -3,6 +3,7 @@
  *   job.c             creating a job, running its slices, restarting it
  *   job_isolation.c   a job's locked keys, time and conflicts
  *   job_snapshot.c    jobs that read a snapshot instead
+ *   job_schedule.c    the share of CPU time and memory that a job gets
  *   lock_*.c          the lock manager
  *   memory_check.c    the memory of the jobs' write sets */
 #ifndef KV_ENGINE_JOBS_JOB_INNER_H
@@ -45,6 +46,7 @@ struct job {
     bool is_time_fixed; /* It has read the clock or pauses expiry, and later changes are tracked. */
     bool has_called_time;
     bool pauses_expiry;
+    bool is_search;
     const void *pinned; /* See job_pin(). */
 
     /* See job_snapshot.h. */
@@ -53,6 +55,8 @@ struct job {
     bool checks_keys; /* Some keys of its snapshot may be locked. */
     struct read_snapshot *snapshot; /* NULL before and after it reads. */
     uint64_t executed_count;        /* The core's count of commands at its last slice. */
+    int64_t
+        credit_units; /* Of a search: negative while it has had more than its share of CPU time. */
 
     struct lock_owner owner; /* Its age is 0 if it has read a snapshot from the start. */
     uint32_t at;             /* Its index in jobs.list. */
@@ -97,8 +101,9 @@ void job_make_scanned(struct job *job);
 /* Adds @key to job.held. */
 void job_hold(struct job *job, uint32_t database, struct slice key, enum lock_mode mode);
 
-/* The budget that a job with a snapshot shares with the others in this iteration. */
-uint32_t job_snapshot_slice_units(struct job *job);
+/* The count of struct jobs that includes @job. NULL unless it reads a snapshot, or is a search that is not
+ * distributed. */
+uint32_t *job_place_count(const struct job *job);
 
 void job_isolation_open(struct job *job);
 void job_isolation_close(struct job *job);

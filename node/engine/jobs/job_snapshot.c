@@ -10,10 +10,6 @@
 #define ATTEMPTS_MAX 4u
 #define EXPIRED_KEYS_MAX 100u                   /* For expiry_log(). */
 #define DISTRIBUTED_MAX (JOBS_SNAPSHOT_MAX / 2) /* These jobs may wait for a stalled shard. */
-#define SLICE_SHARE 4u
-#define UNITS_PER_COMMAND 16u
-/* Only one job at a time grows beyond this fraction of memory-limit. */
-#define LARGE_SHARE (UINT64_C(4) * JOBS_SNAPSHOT_MAX)
 
 /* ---- choosing between a snapshot and locks ---------------------------------------------------- */
 
@@ -48,7 +44,6 @@ void job_snapshot_create(struct job *job)
     if (!is_plain_read(&job->eval) || head->snapshot_count > ATTEMPTS_MAX) return;
 
     head->snapshot_count++;
-    shard->jobs.snapshot_count += job->reads_snapshot;
     shard->snapshots.fallback_count += !job->reads_snapshot;
 }
 
@@ -212,43 +207,7 @@ void job_snapshot_end(struct job *job)
 
 void job_snapshot_drop(struct job *job)
 {
-    struct jobs *jobs = &job->eval.shard->jobs;
-    uint32_t *count = job_is_distributed(job) ? &jobs->distributed_snapshot_count
-                                              : &jobs->snapshot_count;
-    CHECK(*count > 0);
-    --*count;
-    if (jobs->large_reader == job) jobs->large_reader = NULL;
     close_snapshot(job);
-}
-
-/* ---- sharing time and memory ------------------------------------------------------------------ */
-
-bool job_snapshot_schedule(struct job *job)
-{
-    struct shard *shard = job->eval.shard;
-    struct jobs *jobs = &shard->jobs;
-    /* Two of these could wait for each other in different shards. */
-    if (job_is_distributed(job)) return true;
-
-    const bool is_large = arena_size(&job->task.arena) > shard->config->memory_size / LARGE_SHARE;
-    if (is_large && jobs->large_reader == NULL) jobs->large_reader = job;
-
-    /* The large reader may be waiting for the index that this job has pinned. */
-    const bool may_run = !is_large || jobs->large_reader == job || job->pinned != NULL;
-    if (!may_run) job->begun_ms += shard->core->now_ms - job->ran_ms;
-    return may_run;
-}
-
-/* A write needs several iterations, so short slices lower its latency. They grow with the other commands, which would
- * otherwise leave the readers too little time. */
-uint32_t job_snapshot_slice_units(struct job *job)
-{
-    const uint64_t executed_count = job->eval.core->stats.executed_total;
-    const uint32_t full = job->eval.shard->config->slice_units;
-    const uint64_t units = full / SLICE_SHARE +
-                           (executed_count - job->executed_count) * UNITS_PER_COMMAND;
-    job->executed_count = executed_count;
-    return units < full ? (uint32_t)units : full;
 }
 
 /* ---- what a snapshot cannot serve ------------------------------------------------------------- */
@@ -258,7 +217,7 @@ static bool lacks_shared_memory(const struct job *job)
     const struct shard *shard = job->eval.shard;
     return job->task.end == TASK_FAILED &&
            slice_has_prefix(buf_slice(job->eval.out), slice_text("-" MEMORY_OOM_TEXT)) &&
-           (shard->jobs.snapshot_count > 1 ||
+           (shard->jobs.snapshot_count + shard->jobs.search_count > 1 ||
             read_snapshots_size(&shard->snapshots) > MEMORY_SMALL_SIZE);
 }
 

@@ -39,8 +39,6 @@ const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, 
 /* Call for each new job. Sets job.reads_snapshot. */
 void job_snapshot_create(struct job *job);
 void job_snapshot_begin(struct job *job); /* In its first slice. */
-/* Call before each slice. False: the job must wait for another one to free memory. */
-bool job_snapshot_schedule(struct job *job);
 /* Aborts the job if its snapshot is lost, or if a command with locks might not fail as it has. */
 void job_snapshot_validate(struct job *job);
 /* Replaces job_lock_key(). */

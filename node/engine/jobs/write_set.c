@@ -30,6 +30,15 @@ static void swap_batches(struct write_set *write_set)
     write_set->order = order;
 }
 
+/* The part of jobs.write_set_count that includes @job, or NULL. */
+static uint32_t *count_of(const struct job *job)
+{
+    struct shard *shard = job->eval.shard;
+    if (job_is_distributed(job)) return &shard->distributed.write_set_count;
+    if (job->is_search) return &shard->jobs.search_write_set_count;
+    return job->reads_snapshot ? &shard->jobs.snapshot_write_set_count : NULL;
+}
+
 /* List nodes point to their head, so the batches are initialized and closed while swapped into the shard. */
 void write_set_open(struct write_set *write_set, struct eval *job)
 {
@@ -41,8 +50,8 @@ void write_set_open(struct write_set *write_set, struct eval *job)
     /* Numbers given to write sets that never committed can be reused. */
     if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
         shard->jobs.write_set_id = 0;
-    shard->jobs.snapshot_write_set_count += job->job->reads_snapshot;
-    shard->distributed.write_set_count += job_is_distributed(job->job);
+    uint32_t *count = count_of(job->job);
+    if (count != NULL) ++*count;
     if (shard->jobs.untouched == NULL)
         shard->jobs.untouched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
     write_set->arena = (struct arena){.room = (uint8_t *)write_set->room,
@@ -72,11 +81,8 @@ void write_set_close(struct write_set *write_set)
         memory_release(shard, prewrite_name(&write_set->prewrite), UINT64_MAX);
     shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
-    if (job_is_distributed(write_set->job->job)) {
-        shard->distributed.write_set_count--;
-    } else {
-        shard->jobs.snapshot_write_set_count -= write_set->job->job->reads_snapshot;
-    }
+    uint32_t *count = count_of(write_set->job->job);
+    if (count != NULL) --*count;
     write_set->job->job->write_set = NULL;
 }
 

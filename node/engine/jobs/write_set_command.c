@@ -33,6 +33,7 @@ bool write_set_is_promoted(const struct eval *eval)
 static bool may_begin(struct eval *eval)
 {
     if (distributed_is_promoted(&eval->session->head)) return distributed_may_begin(eval);
+    if (job_admission_is_search(eval)) return true; /* job_run() finds it a place. */
     return job_admission_request(eval, job_snapshot_is_wanted(eval) ? JOB_POOL_SNAPSHOT_WRITE_SETS
                                                                     : JOB_POOL_WRITE_SETS);
 }

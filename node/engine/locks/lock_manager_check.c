@@ -215,7 +215,7 @@ static uint64_t check_job_list(const struct jobs *jobs)
 
     /* The lock table is not consulted while this count is 0. */
     CHECK(distributed_count == jobs->distributed_count);
-    CHECK(jobs->count - distributed_count - jobs->snapshot_count <= JOBS_MAX);
+    CHECK(jobs->count - distributed_count - jobs->snapshot_count - jobs->search_count <= JOBS_MAX);
     /* Two ordinary jobs that wait for databases could wait for each other. */
     CHECK(waiting_count <= 1);
     return lock_count;
@@ -257,6 +257,9 @@ static uint64_t check_waiters(const struct shard *shard)
         age = waiter->owner.age;
         /* The jobs that have all coordinator slots could wait for these claims. */
         if (distributed_is_promoted(&session->head)) CHECK(waiter->claims == NULL);
+        /* A command that does not search would wait for other searches. */
+        if (waiter->state == WAITER_ADMISSION && waiter->pool == JOB_POOL_SEARCHES)
+            CHECK(waiter->claims == NULL);
         if (waiter->state == WAITER_ROLL_FORWARD) CHECK(shard->jobs.roll_forward != NULL);
         if (waiter->blocker != NULL) check_blocker(&shard->jobs, waiter);
         behind_count += waiter->blocker != NULL;
