@@ -19,7 +19,7 @@ MUTANTS = [
     ("races, keys, anchor: the other shards are not checked again", "node/sharding/router/router_reads.c",
      "reads->stale = reads->shards & ~reads->anchor;", "", MORE_SEEDS),
     ("races, keys, fallback: many keys are read without a database lock", "node/transactions/planner/planner_read.c",
-     "planner_lock_briefly(planner, 0);", "", MORE_SEEDS),
+     "planner_lock_briefly(planner, 0);\n    if (planner->shards", "if (planner->shards", MORE_SEEDS),
     ("races, search, floor: no document is a change", SEARCH,
      "search_has_changed(search, floor->revision, floor->stamp))",
      "search_has_changed(search, floor->revision, floor->stamp) && false)", SEEDS),

@@ -52,6 +52,7 @@ struct head_restart {
     uint32_t attempt_count;
     uint32_t snapshot_count; /* Of an admitted read: the attempts that have opened snapshots. */
     bool keeps_locks;        /* The read has given up on snapshots. */
+    uint8_t refusal_count; /* Of a search: the attempts in which a shard had no snapshot for it. */
     /* How often it has waited too long for a database lock, and the bit of the shard in which it last did. */
     uint32_t long_wait_count;
     uint64_t slow_shard;

@@ -270,6 +270,15 @@ static bool is_valid_message(const struct eval *eval, const struct cmd_part *par
            part->args[1].size <= PUBSUB_CHANNEL_SIZE_MAX && part->args[2].size <= VALUE_SIZE_MAX;
 }
 
+static void note_part(const struct eval *eval, uint32_t number, bool is_search)
+{
+    eval->session->head.task.has_search |= is_search;
+    if (eval->write_set == NULL) return;
+    struct eval_job *state = eval_job_of(eval);
+    if (!state->ends_with_searches) state->searches_number = number;
+    state->ends_with_searches = is_search;
+}
+
 /* Looks at the whole command before anything of it is carried out: another node sent it. */
 static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *unpacked,
                          struct cmd_parts *parts)
@@ -294,9 +303,10 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
         charge(eval, 1 + part.count / WORK_ELEMENTS_PER_UNIT);
         if (part.selects && eval->session->mode == CLIENT_MODE_CLUSTER) return false;
         if (part.publishes && !is_valid_message(eval, &part)) return false;
+        if (part.selects) note_part(eval, parts->count, false);
         if (part.count == 0) continue;
         command = command_find_again(part.args[0], command);
-        eval->session->head.task.has_search |= command != NULL && command->plan == PLAN_SEARCH;
+        note_part(eval, parts->count, command != NULL && command->plan == PLAN_SEARCH);
         if (command == NULL || !cmd_kv_txn_may_write(command, part.args, part.count)) continue;
         if ((eval->command->flags & CMD_WRITE) == 0) return false;
     }

@@ -153,19 +153,41 @@ static void run_outer(struct eval *part, void (*function)(struct eval *part))
 }
 
 /* Such a command reads the store or the leader's state directly. */
-static bool bypasses_snapshot(const struct command *command)
+static bool bypasses_snapshot(const struct eval *part)
 {
+    const struct command *command = part->command;
+    if (traits_has(command, TRAIT_SHARD_PART) && job_is_search(part->write_set->job->job))
+        return false;
     return command->plan != PLAN_SEARCH &&
            (command->query != QUERY_NONE ||
             (command->flags & (CMD_SCANS | CMD_APPLIED | CMD_LEADER)) != 0);
+}
+
+bool eval_job_only_searches(const struct eval *part)
+{
+    const struct eval_job *state = eval_job_of(part);
+    return state->write_set.job->command->plan == PLAN_SEARCH ||
+           (state->ends_with_searches && state->part_number >= state->searches_number);
+}
+
+/* Writers must not wait while the search @part executes. */
+static void replace_locks(struct eval *part)
+{
+    const struct eval *job = part->write_set->job;
+    if (job_reads_snapshot(job->job) || job_is_distributed(job->job) ||
+        !eval_job_only_searches(part))
+        return;
+    if (job_snapshot_lock_briefly(job->job, part->database))
+        part->is_local = part->write_set->whole.is_local = true;
 }
 
 void eval_job_run_local(struct eval *part)
 {
     const struct command *command = part->command;
     const struct eval *job = part->write_set->job;
-    if (bypasses_snapshot(command) && job_snapshot_require_locks(part->shard))
+    if (bypasses_snapshot(part) && job_snapshot_require_locks(part->shard))
         job_exit_if_aborted(job->job);
+    if (command->plan == PLAN_SEARCH) replace_locks(part);
     if (command->kind != COMMAND_ORDINARY) {
         run_outer(part, eval_part_run);
     } else if ((subcommand_flags(command, part->args, part->count) & SUBCOMMAND_LOADS_SCRIPT) !=

@@ -26,7 +26,10 @@ struct eval_job {
     struct commandstats_tally tally; /* Counted when the job has ended. */
     struct buf *bufs[10];            /* See eval_job_buf(). */
     uint32_t buf_count;
-    uint32_t part_number;          /* Of the current part of an EXEC, from 0. */
+    uint32_t part_number; /* Of the current part of an EXEC, from 0. */
+    /* The parts from that number on are all searches of one database. */
+    bool ends_with_searches;
+    uint32_t searches_number;
     struct flushes_by_key flushes; /* Reported after the commit. */
     bool changes_libraries;        /* Its write set has a change of them. */
     bool flushes_scripts;          /* At the commit. */
@@ -40,6 +43,9 @@ static inline struct eval_job *eval_job_of(const struct eval *eval)
     return (struct eval_job *)eval->write_set;
 }
 
+/* True if the job reads nothing but the indexed keys of one database from its search @part on, so that a snapshot can
+ * replace its locks. */
+bool eval_job_only_searches(const struct eval *part);
 /* True if @part of a job belongs to a router's batch and must be timed for the slow log. */
 bool eval_job_times_part(const struct eval *part);
 /* Sets the execution time of part @number of a router's batch. 0: it was not timed. */

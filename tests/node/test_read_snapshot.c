@@ -424,7 +424,7 @@ TEST(read_snapshot, a_lagging_index_passes_through_each_snapshot)
     end_with_fallbacks(0);
 }
 
-TEST(read_snapshot, a_search_whose_old_documents_take_too_much_memory_takes_a_lock)
+TEST(read_snapshot, a_search_whose_old_documents_take_too_much_memory_starts_again)
 {
     const char *search = "ft.search i all limit 0 700";
     begin_with_documents();
@@ -438,5 +438,5 @@ TEST(read_snapshot, a_search_whose_old_documents_take_too_much_memory_takes_a_lo
     char *expected = strdup(ask("%s", search));
     fixture.config.slice_units = 8;
     expect_resumed(READER, expected);
-    end_with_fallbacks(1);
+    end_with_fallbacks(0);
 }

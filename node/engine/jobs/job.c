@@ -29,6 +29,14 @@
 #define LIST_CAPACITY (JOBS_MAX + JOBS_SNAPSHOT_MAX + JOBS_SEARCH_MAX + JOBS_DISTRIBUTED_MAX)
 #define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
+/* A part of a validated search is declined instead. */
+static bool is_search_without_snapshot(const struct job *job)
+{
+    const struct command *command = job->eval.command;
+    return command->plan == PLAN_SEARCH && !traits_has(command, TRAIT_ROUND) &&
+           !job->reads_snapshot && !job_is_distributed(job);
+}
+
 static void job_function(struct eval *eval)
 {
     const bool is_synchronized = job_is_distributed(eval->job) &&
@@ -36,6 +44,9 @@ static void job_function(struct eval *eval)
     if (eval->job->reads_snapshot) job_snapshot_begin(eval->job);
     /* These lock keys first, and then call job_prepare() themselves. */
     if (eval->command->kind != COMMAND_SCRIPT && !is_synchronized) job_prepare(eval->job);
+    if (is_search_without_snapshot(eval->job))
+        (void)job_snapshot_lock_briefly(eval->job,
+                                        eval->database); /* Otherwise it executes under the lock. */
     eval->job->function(eval);
     if (eval->notice_size != 0) notices_finish(eval);
 }
@@ -356,6 +367,11 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (is_committed) roll_forward_refresh(eval->shard);
     /* The job has released its own locks, so there is no deadlock. */
     if (end == TASK_LOCKED && is_ordinary) lock_waiter_defer(eval);
+    if (job_snapshot_is_exhausted(eval)) {
+        eval->waits = false;
+        eval_error(eval, MEMORY_OOM_TEXT);
+        return;
+    }
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;

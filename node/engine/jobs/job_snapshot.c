@@ -8,6 +8,7 @@
 #include "storage/store_past.h"
 
 #define ATTEMPTS_MAX 4u
+#define SHORTAGES_MAX 3u
 #define EXPIRED_KEYS_MAX 100u                   /* For expiry_log(). */
 #define DISTRIBUTED_MAX (JOBS_SNAPSHOT_MAX / 2) /* These jobs may wait for a stalled shard. */
 
@@ -165,27 +166,76 @@ void job_snapshot_begin(struct job *job)
     job->checks_keys = true;
 }
 
-/* The job has waited for the effects in flight on what it has locked, and an expiry since would have aborted it. */
-bool job_snapshot_replace_locks(struct job *job, uint8_t database)
+static void swap_locks_for_snapshot(struct job *job, uint8_t database)
 {
     struct shard *shard = job->eval.shard;
-    struct jobs *jobs = &shard->jobs;
+    const struct read_snapshot_scope scope = {
+        .database = database, .prefix = slice_text(""), .is_searched = job->is_search};
+    job_release_locks(job);
+    job->reads_snapshot = true;
+    shard->guess = NULL;
+    job_snapshot_attach(job, read_snapshot_open(shard, scope));
+}
+
+static bool has_distributed_place(const struct jobs *jobs, bool is_search)
+{
+    if (is_search) return jobs->distributed_search_count < JOBS_SEARCH_MAX;
+    return jobs->distributed_snapshot_count < DISTRIBUTED_MAX &&
+           jobs->snapshot_count + jobs->distributed_snapshot_count < JOBS_SNAPSHOT_MAX;
+}
+
+/* The job has waited for the effects in flight on what it has locked, and an expiry since would have aborted it. */
+bool job_snapshot_replace_locks(struct job *job, uint8_t database, bool is_searched)
+{
+    struct shard *shard = job->eval.shard;
     CHECK(job_is_distributed(job));
     job_exit_if_aborted(job);
     if (!job->is_shared || job->reads_snapshot) return false;
     if (job->held_all != 0 && has_unlogged_expiry(shard, database, job->eval.gone)) return false;
-    if (jobs->distributed_snapshot_count == DISTRIBUTED_MAX ||
-        jobs->snapshot_count + jobs->distributed_snapshot_count == JOBS_SNAPSHOT_MAX) {
+    job->is_search |= is_searched; /* A participant learns that only now. */
+    if (!has_distributed_place(&shard->jobs, job->is_search)) {
         shard->snapshots.fallback_count += job->held_all == 0; /* Otherwise it restarts. */
         return false;
     }
 
-    job_release_locks(job);
-    jobs->distributed_snapshot_count++;
-    job->reads_snapshot = true;
-    shard->guess = NULL;
-    const struct read_snapshot_scope scope = {.database = database, .prefix = slice_text("")};
-    job_snapshot_attach(job, read_snapshot_open(shard, scope));
+    swap_locks_for_snapshot(job, database);
+    ++*job_place_count(job);
+    return true;
+}
+
+/* While a job waits for a database, no other one can lock a key there. And until the expired keys are gone, it would
+ * have to keep its lock. */
+static bool would_hold_lock_long(const struct job *job, uint8_t database)
+{
+    struct shard *shard = job->eval.shard;
+    for (uint32_t i = 0; i < shard->jobs.count; i++) {
+        const struct job *other = shard->jobs.list[i];
+        if (other->created_ms < job->created_ms && (other->held_some >> database & 1) != 0)
+            return true;
+    }
+    return shard_may_delete(shard) && may_be_partly_expired(shard, database);
+}
+
+bool job_snapshot_lock_briefly(struct job *job, uint8_t database)
+{
+    CHECK(job->is_search);
+    CHECK(!job_is_distributed(job));
+    CHECK(!job->reads_snapshot);
+    if (job->pauses_expiry) return false;
+
+    /* If it has keys, others may be waiting for those. */
+    while (job->held_some == 0 && would_hold_lock_long(job, database)) {
+        job_pause(job, WAIT_LOCK);
+        job_snapshot_await(job);
+    }
+    while (!job_lock_database(job, database)) {
+        job_exit_if_aborted(job);
+        job_pause(job, WAIT_LOCK);
+    }
+    job_await_applied(job);
+    job_snapshot_await(job);
+    if (may_be_partly_expired(job->eval.shard, database)) return false;
+    swap_locks_for_snapshot(job, database);
     return true;
 }
 
@@ -221,17 +271,45 @@ static bool lacks_shared_memory(const struct job *job)
             read_snapshots_size(&shard->snapshots) > MEMORY_SMALL_SIZE);
 }
 
+/* Locks would free the memory of its snapshot, but only by stopping the writers. A local job has a leader or a router
+ * to try again. */
+static void retry_after_shortage(struct job *job)
+{
+    struct job *search = job->eval.shard->jobs.large_search;
+    if (job->is_search && !job->is_local && !job_is_distributed(job) &&
+        !traits_has(job->eval.command, TRAIT_ROUND)) {
+        job->eval.session->head.task.shortage_count++;
+        job_abort(job);
+    } else if (!job->is_search && search != NULL) {
+        /* The search makes room. */
+        job_abort(search);
+        job_abort(job);
+    } else {
+        fall_back(job);
+    }
+}
+
+bool job_snapshot_is_exhausted(const struct eval *eval)
+{
+    return eval->session->head.task.shortage_count >= SHORTAGES_MAX;
+}
+
 void job_snapshot_validate(struct job *job)
 {
+    if (job_is_aborted(job)) return;
+    const bool is_kept = job->snapshot == NULL || read_snapshot_is_kept(job->snapshot);
+    const bool is_too_large = !is_kept && job->snapshot->loss == READ_SNAPSHOT_TOO_LARGE;
     /* TASK_LONG asks for the leader's state, for example to block. */
-    if (!job_is_aborted(job) && (job->task.end == TASK_LONG || lacks_shared_memory(job)))
+    if (job->task.end == TASK_LONG || (is_too_large && !job->is_search)) {
         fall_back(job);
-    if (job->snapshot == NULL) return;
-
-    if (!read_snapshot_is_kept(job->snapshot) ||
-        store_swap_revision(job->eval.shard->store, job->eval.database) > job->snapshot->revision)
+    } else if (is_too_large || lacks_shared_memory(job)) {
+        retry_after_shortage(job);
+    } else if (!is_kept ||
+               (job->snapshot != NULL &&
+                store_swap_revision(job->eval.shard->store, job->snapshot->scope.database) >
+                    job->snapshot->revision)) {
         job_abort(job);
-    if (job->snapshot->loss == READ_SNAPSHOT_TOO_LARGE) fall_back(job);
+    }
 }
 
 const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, struct slice key)

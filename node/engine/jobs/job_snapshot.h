@@ -2,7 +2,8 @@
  * (node/engine/read_snapshot.h), and sees keys expire as of that snapshot's entry.
  *
  * If a snapshot cannot serve the command, it restarts. After a few attempts, or at once if another one would not help,
- * it falls back to an ordinary job on the leader. */
+ * it falls back to an ordinary job on the leader. That of a search holds its lock only until it has a snapshot, and a
+ * search that runs out of memory fails after a few attempts: no writer waits while a search executes. */
 #ifndef KV_ENGINE_JOBS_JOB_SNAPSHOT_H
 #define KV_ENGINE_JOBS_JOB_SNAPSHOT_H
 
@@ -23,7 +24,10 @@ void job_snapshot_attach(struct job *job, struct read_snapshot *snapshot);
 void job_snapshot_renew(const struct job *job);
 /* A distributed job has locked, in all shards, everything that it will read. It now opens a snapshot of the stored
  * @database, and releases its locks. False if it keeps them. */
-bool job_snapshot_replace_locks(struct job *job, uint8_t database);
+bool job_snapshot_replace_locks(struct job *job, uint8_t database, bool is_searched);
+/* The same for an ordinary job that will only search @database from now on. It first locks that, so that no
+ * transaction is half applied. Pauses. */
+bool job_snapshot_lock_briefly(struct job *job, uint8_t database);
 /* The job has read all its keys. Does nothing for other jobs. */
 void job_snapshot_end(struct job *job);
 /* Aborts the running job if it reads a snapshot, and makes its command take locks. True if it has done so. */
@@ -39,6 +43,8 @@ const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, 
 /* Call for each new job. Sets job.reads_snapshot. */
 void job_snapshot_create(struct job *job);
 void job_snapshot_begin(struct job *job); /* In its first slice. */
+/* True if the command of a job that has been dropped must fail with MEMORY_OOM_TEXT. */
+bool job_snapshot_is_exhausted(const struct eval *eval);
 /* Aborts the job if its snapshot is lost, or if a command with locks might not fail as it has. */
 void job_snapshot_validate(struct job *job);
 /* Replaces job_lock_key(). */

@@ -32,6 +32,7 @@ struct planner {
     uint64_t locked_since_ms;  /* When it began to lock a database in all shards; 0: it has not. */
     bool is_contended;         /* One of those has reported OPERATION_CONTENDED. */
     bool locks_for_read;       /* It locks a database until its snapshots are open. */
+    uint64_t searched_shards;  /* They have replaced their locks with snapshots for searches. */
     bool is_probing;           /* Its calls get OPERATION_PROBE, as do those for any write. */
     uint64_t result_size_max;  /* Of a call, unless it is serial; or OPERATION_REPLY_SHARE. */
     /* The current part. */
@@ -100,6 +101,8 @@ void planner_settle(struct planner *planner);
 
 /* Call before a part sends its keys to their owners. Does nothing unless it is a read that is sent by itself. */
 void planner_open_snapshots(struct planner *planner);
+/* Like planner_lock_database(), for a search. If only searches follow, snapshots then replace all locks. */
+void planner_lock_for_search(struct planner *planner);
 void planner_end_read_lock(struct planner *planner); /* Call if planner.locks_for_read is set. */
 
 /* ---- the plans ------------------------------------------------------------------------------- */

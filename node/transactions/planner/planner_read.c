@@ -1,4 +1,4 @@
-/* planner_read.c - opens the snapshots for an MGET, EXISTS or TOUCH that could not be validated.
+/* planner_read.c - opens the snapshots for an MGET, EXISTS, TOUCH or search that could not be validated.
  *
  * Once all shards hold their locks, each replaces them with a snapshot, so that no write waits for the execution. See
  * docs/internals/validated-reads.md. */
@@ -12,6 +12,7 @@
 #define LONG_WAITS_MAX 2u
 /* A shard that has dropped a snapshot is likely to drop the next one too, and each costs a pause. */
 #define SNAPSHOTS_MAX 2u
+#define REFUSALS_MAX 4u /* Then a search keeps its locks. */
 
 /* ---- pacing ---------------------------------------------------------------------------------- */
 
@@ -52,9 +53,11 @@ static bool receive_integers(struct planner *planner)
 /* False if some shard keeps its locks. */
 static bool replace_locks(struct planner *planner)
 {
+    const bool is_search = planner->part->command->plan == PLAN_SEARCH;
     const struct operation operation = {.kind = OPERATION_CONFIRM,
                                         .database = planner->part->selected,
-                                        .number = OPERATION_CONFIRM_LOCKS};
+                                        .number = is_search ? OPERATION_CONFIRM_SEARCH
+                                                            : OPERATION_CONFIRM_LOCKS};
     struct head_restart *restart = planner->job->session->head.task.restart;
     restart->snapshot_count += restart->read.is_admitted;
     TWOPC_EACH(shard, planner->shards) planner_send(planner, shard, operation);
@@ -125,4 +128,41 @@ void planner_open_snapshots(struct planner *planner)
         open_under_key_locks(planner);
     }
     ticket->is_executing = true;
+}
+
+/* ---- searches -------------------------------------------------------------------------------- */
+
+static bool may_search_snapshots(const struct planner *planner)
+{
+    const struct shard *shard = planner->job->shard;
+    const struct head_restart *restart = planner->job->session->head.task.restart;
+    return restart->is_shared && restart->refusal_count < REFUSALS_MAX &&
+           eval_job_only_searches(planner->part) &&
+           peers_level(shard->peers, shard->version.assumed, 0) >= WIRE_LEVEL_FINALIZE;
+}
+
+void planner_lock_for_search(struct planner *planner)
+{
+    struct eval *job = planner->job;
+    if (planner->searched_shards != 0) {
+        planner->shards = planner->searched_shards;
+        return;
+    }
+    if (!may_search_snapshots(planner)) {
+        planner_lock_database(planner);
+        return;
+    }
+
+    /* Writers may be waiting for the keys of an earlier command. */
+    if (eval_job_of(planner->part)->part_number == 0) await_next_lock(job);
+    planner->locks_for_read = true;
+    planner_lock_briefly(planner, 0);
+    planner->items.size = 0;
+    if (!replace_locks(planner)) {
+        job->session->head.task.restart->refusal_count++;
+        task_exit(job, TASK_WAITS);
+    }
+    planner->coordinator.lock_deadline_ms = 0;
+    planner_end_read_lock(planner);
+    planner->searched_shards = planner->shards;
 }

@@ -1,8 +1,9 @@
 /* planner_search.c - searches of a split database that the router cannot validate (router_search.h): in a
  * transaction, beside release 0.4, or as the last resort. See planner.h.
  *
- * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. Every
- * shard returns its best rows (node/commands/data/cmd_search.h), and the coordinator merges them. */
+ * A search locks the database in every shard, so it sees each transaction and each migrating slot exactly once. It then
+ * executes on snapshots if it can (planner_read.c). Every shard returns its best rows
+ * (node/commands/data/cmd_search.h), and the coordinator merges them. */
 #include "node/acl/login.h"
 #include "node/commands/data/cmd_search.h"
 #include "node/engine/jobs/task_timer.h"
@@ -133,7 +134,7 @@ static bool select_page(struct planner *planner, struct search_result *result)
     return true;
 }
 
-/* The database is still locked. False after an error reply. */
+/* The shards still have their locks or snapshots. False after an error reply. */
 static bool fetch_fields(struct planner *planner, const struct search *search,
                          struct search_rows *rows)
 {
@@ -167,7 +168,7 @@ static bool execute(struct planner *planner, struct search *search, struct buf *
     search_start_timer(search);
     if (!is_built || (has_old_leader && !use_legacy_rows(planner, &search->request))) return false;
 
-    planner_lock_database(planner);
+    planner_lock_for_search(planner);
     search_result_open(&result, search);
     if (!select_page(planner, &result) || !fetch_fields(planner, search, &result.rows))
         return false;

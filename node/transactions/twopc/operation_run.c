@@ -321,7 +321,8 @@ static void fix_time(const struct run *run)
 
 static void replace_locks(const struct run *run)
 {
-    if (!job_snapshot_replace_locks(run->job->job, run->whole.database)) return;
+    const bool is_searched = run->operation->number == OPERATION_CONFIRM_SEARCH;
+    if (!job_snapshot_replace_locks(run->job->job, run->whole.database, is_searched)) return;
     run->write_set->whole.is_local = true;
     resp_put_int(run->reply, 1);
 }
@@ -330,7 +331,8 @@ static void confirm(const struct run *run)
 {
     switch (run->operation->number) {
     case OPERATION_CONFIRM_QUORUM: confirm_leadership(run); break;
-    case OPERATION_CONFIRM_LOCKS: replace_locks(run); break;
+    case OPERATION_CONFIRM_LOCKS:
+    case OPERATION_CONFIRM_SEARCH: replace_locks(run); break;
     default: fix_time(run);
     }
 }

@@ -51,6 +51,8 @@ enum operation_confirm {
     OPERATION_CONFIRM_TIME, /* Fixes the job's time. Release 0.4 takes any other number for this. */
     /* A read has its locks in all shards. Returns an integer if a snapshot has replaced them in this one. */
     OPERATION_CONFIRM_LOCKS,
+    /* The same for a snapshot that is searched. Release 0.5 takes it for OPERATION_CONFIRM_TIME. */
+    OPERATION_CONFIRM_SEARCH,
 };
 
 enum operation_flag {
