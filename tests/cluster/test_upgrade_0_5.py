@@ -62,6 +62,19 @@ class Sharded(RollingUpgrade):
         self.sequences = itertools.count(1)
         return self.cluster.start().nodes
 
+    def test_long_searches_cross_both_releases(self):
+        count = ("FT.AGGREGATE", "i", "*", "GROUPBY", 0, "REDUCE", "SUM", 1, "@n", "AS", "sum")
+        total = [1, [b"sum", b"6000"]]
+        first, _, last = nodes = self.start([0], TODAY, RELEASE_0_5, RELEASE_0_5)
+        clients = [self.enterContext(node.client(60)) for node in nodes]
+        clients[0].call("FT.CREATE", "i", "PREFIX", 1, "doc:", "SCHEMA", "n", "NUMERIC")
+        clients[0].pipeline([("HSET", f"doc:{n}", "n", 1) for n in range(6000)])
+        for leaders in (first, last), (last, first):
+            self.lead(*leaders)
+            for client in clients:
+                self.assertEqual(total, client.call(*count, "TIMEOUT", 30_000))
+                self.assertEqual([total, total], client.pipeline([("MULTI",), count, count, ("EXEC",)])[-1])
+
     def test_transactions_cross_both_releases_during_an_upgrade_and_a_complete_rollback(self):
         first, second, last = nodes = self.start([0], *[RELEASE_0_5] * 3)
         with Load(nodes, clients=3, pause=0.01) as load:

@@ -14,6 +14,7 @@
 #include "storage/store_inner.h"
 #include "tests/sim/check_lease.h"
 #include "tests/sim/check_majority.h"
+#include "tests/sim/check_searches.h"
 #include "tests/sim/sim_decay.h"
 #include "tests/sim/sim_fault.h"
 #include "tests/sim/sim_keys.h"
@@ -420,6 +421,7 @@ static void check_node(struct sim *sim, struct sim_node *node)
     check_lease_turn(sim, node);
     check_reach_turn(sim, node, &node->shard->past.reach);
     check_member_turn(sim, node);
+    check_searches_turn(sim, node);
     if (core_refused(node->core) && !node->is_outdated && !node->has_stranger) {
         sim_fail(sim, "n%u is refused by others, although it has its own disk", node->number + 1);
     }

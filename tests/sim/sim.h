@@ -168,7 +168,8 @@ struct sim_counts {
     uint64_t mixed_long_pipelines, mixed_abandoned, mixed_invalidations, mixed_overloads;
     uint64_t mixed_shard_outages, mixed_slow_links;
     uint64_t value_hits, fetch_hits, run_hits, count_hits, block_hits; /* See check_cache.h. */
-    uint64_t mixed_matches; /* Documents that verified searches have found. */
+    uint64_t mixed_stopped_searches; /* See mixed_slow_search.c. */
+    uint64_t mixed_matches;          /* Documents that verified searches have found. */
     uint64_t
         mixed_commands[SIM_COMMANDS_MAX]; /* Successful calls, by place in the command table. */
 };

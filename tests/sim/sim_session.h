@@ -4,7 +4,7 @@
 
 #include "node/resp/resp.h"
 
-#define SIM_SESSIONS_MAX 24u
+#define SIM_SESSIONS_MAX 64u
 
 struct sim;
 

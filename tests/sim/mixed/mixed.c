@@ -269,6 +269,11 @@ static void run_workload(struct mixed *mixed)
         sim_run_for(sim, STEP_MS);
         mixed_stall_run(mixed);
     }
+    if ((mixed->features.families >> FAMILY_SEARCH & 1) != 0 && !mixed->features.has_faults &&
+        !mixed->features.migrates && !sim->options.races) {
+        sim_run_for(sim, STEP_MS);
+        mixed_slow_search_run(mixed);
+    }
     if (mixed->features.overloads) mixed_trouble_overload(mixed);
     if (mixed->features.sickens) mixed_trouble_sicken(mixed);
     if (mixed->features.loses_shard) mixed_trouble_lose_shard(mixed);
@@ -361,9 +366,10 @@ void mixed_print_counts(const struct sim_counts *counts)
            counts->mixed_messages, counts->mixed_times, counts->mixed_stalls, counts->mixed_sweeps,
            counts->faults, counts->autopilot_actions);
     printf("%" PRIu64 " forbidden keys denied, %" PRIu64 " searches filtered, %" PRIu64
-           " internal commands rejected; writes waited for packing in %" PRIu64 " samples\n",
+           " internal commands rejected; writes waited for packing in %" PRIu64
+           " samples; clients ran beside %" PRIu64 " stopped searches\n",
            counts->mixed_forbidden, counts->mixed_filtered, counts->mixed_internal,
-           counts->mixed_packing_waits);
+           counts->mixed_packing_waits, counts->mixed_stopped_searches);
     printf("cache hits verified: %" PRIu64 " values, %" PRIu64 " fetched values, %" PRIu64
            " runs of chunks, %" PRIu64 " cardinalities, %" PRIu64 " blocks\n",
            counts->value_hits, counts->fetch_hits, counts->run_hits, counts->count_hits,
@@ -390,6 +396,7 @@ bool mixed_has_all_happened(const struct sim_counts *counts)
                                counts->mixed_messages,
                                counts->mixed_times,
                                counts->mixed_stalls,
+                               counts->mixed_stopped_searches,
                                counts->mixed_foreign_onces,
                                counts->mixed_workers_closed,
                                counts->mixed_sweeps,

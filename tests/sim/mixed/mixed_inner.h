@@ -141,6 +141,7 @@ struct mixed {
     uint32_t client_count;
     bool is_stopping;
     bool is_stalled;        /* A script is running that would delay a lock on a database. */
+    bool has_slow_searches; /* The clients do not search meanwhile. */
     bool is_overloaded;     /* The clients only write the same keys. */
     uint64_t constant_keys; /* The clients do not write these. */
     uint64_t lost_keys;     /* Those of the shard that loses its quorum. */
@@ -286,6 +287,11 @@ void mixed_message_close(struct mixed *mixed);
 
 /* Runs the clients next to an endless script. */
 void mixed_stall_run(struct mixed *mixed);
+
+/* ---- mixed_slow_search.c --------------------------------------------------------------------- */
+
+/* Runs the clients next to searches that make no progress. */
+void mixed_slow_search_run(struct mixed *mixed);
 
 /* ---- mixed_sweep.c --------------------------------------------------------------------------- */
 

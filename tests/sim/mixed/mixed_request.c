@@ -54,6 +54,9 @@ static bool fits(const struct command *command, enum mixed_check check, const vo
         return wrapper == MIXED_ALONE &&
                request->op->user == &request->client->mixed->users[MIXED_ADMIN];
     if (request->client->mixed->is_stalled && locks_database(command, check, wrapper)) return false;
+    if (request->client->mixed->has_slow_searches &&
+        (traits_is_search(command) || command->plan == PLAN_SEARCH_DROP))
+        return false;
     if (wrapper == MIXED_ALONE) return true;
     if (check >= CHECK_SUCCEEDS || command->kind == COMMAND_SCRIPT ||
         (command->flags & CMD_ALONE) != 0)

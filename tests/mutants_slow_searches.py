@@ -1,0 +1,110 @@
+"""Bugs that let a search delay other clients, or outlast its timeout. The format is that of mutants.py."""
+
+UNIT = ["test_search_isolation"]
+MIXED = ["sim --seed 1 --seeds 200 --mixed"]
+
+
+def scenario(name):
+    return [f"scenarios slow_searches.{name}"]
+
+
+MUTANTS = [
+    (
+        "slow searches, mixed: they take the places of other reads",
+        "node/engine/jobs/job_admission.c",
+        "left_of(JOBS_SNAPSHOT_MAX, jobs->snapshot_count + jobs->distributed_snapshot_count)",
+        "left_of(JOBS_SEARCH_MAX, jobs->snapshot_count + jobs->search_count)",
+        MIXED,
+    ),
+    (
+        "slow searches, mixed: a watched transaction searches under its lock",
+        "node/transactions/eval_job.c",
+        "if (command->plan == PLAN_SEARCH) replace_locks(part);",
+        "if (false) replace_locks(part);",
+        MIXED,
+    ),
+    (
+        "slow searches, mixed: a transaction across shards searches under its locks",
+        "node/transactions/planner/planner_read.c",
+        "if (!may_search_snapshots(planner)) {",
+        "if (may_search_snapshots(planner) || true) {",
+        MIXED,
+    ),
+    (
+        "slow searches: one that waits for a place keeps its claims",
+        "node/engine/jobs/job_admission.c",
+        "if (job_admission_is_search(eval)) lock_claims_drop",
+        "if (false) lock_claims_drop",
+        scenario("one_that_waits_for_a_place_keeps"),
+    ),
+    (
+        "slow searches: a restarted search executes under its lock",
+        "node/engine/jobs/job.c",
+        "if (is_search_without_snapshot(eval->job))",
+        "if (is_search_without_snapshot(eval->job) && false)",
+        UNIT,
+    ),
+    (
+        "slow searches: a lock is requested behind a long script",
+        "node/engine/jobs/job_snapshot.c",
+        "if (other->created_ms < job->created_ms &&",
+        "if (false &&",
+        UNIT,
+    ),
+    (
+        "slow searches: snapshots replace the locks that a later command needs",
+        "node/transactions/cmd_txn.c",
+        "state->ends_with_searches = is_search;",
+        "state->ends_with_searches |= is_search;",
+        scenario("a_later_command"),
+    ),
+    (
+        "slow searches: a large one holds back other large reads",
+        "node/engine/jobs/job_schedule.c",
+        "return job->is_search ? &jobs->large_search : &jobs->large_reader;",
+        "return &jobs->large_search;",
+        UNIT,
+    ),
+    (
+        "slow searches: they do not yield to other reads",
+        "node/engine/jobs/job_schedule.c",
+        "(yields ? SEARCH_SHARE : 1)",
+        "(yields ? SEARCH_SHARE / 4 : 1)",
+        scenario("they_get_a_quarter"),
+    ),
+    (
+        "slow searches: a lagging indexer throttles all writes",
+        "node/engine/memory/growth.c",
+        "return growth->search_size > 0 ||",
+        "return growth->data_size > 0 ||",
+        UNIT,
+    ),
+    (
+        "slow searches: the wait for a place has no deadline",
+        "node/engine/jobs/job.c",
+        "    if (task_timer_expires(eval)) return;\n",
+        "",
+        scenario("one_that_waits"),
+    ),
+    (
+        "slow searches: the leader starts a new timeout",
+        "node/replication/forwarding/proxy.c",
+        "if (age_ms != 0 && session_input(proxy) == 0)",
+        "if (false)",
+        scenario("the_leader_gets"),
+    ),
+    (
+        "slow searches: each round starts a new timeout",
+        "node/sharding/router/router_timer.c",
+        "put_u64(bytes + 1, task_timer_age_ms(client->session, core->now_ms));",
+        "",
+        scenario("the_rounds_share"),
+    ),
+    (
+        "slow searches: the default timeout includes a build",
+        "node/search/search_access.c",
+        "== SEARCH_DEFAULT_TIMEOUT) task_timer_pause",
+        "== 0) task_timer_pause",
+        scenario("only_an_explicit"),
+    ),
+]
