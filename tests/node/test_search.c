@@ -490,6 +490,7 @@ static void search_during_swap(bool takes_locks, const char *expected)
     send_as(1, "SET earlier 1");
     send_as(2, "FT.SEARCH i all SORTBY n LIMIT 0 1 RETURN 1 g");
     if (takes_locks) node.clients[2].session->head.task.snapshot_count = UINT8_MAX;
+    node.clients[2].session->head.task.pauses_expiry = takes_locks; /* It then keeps its lock. */
     send_as(3, "SET later 1");
     EXPECT_TEXT(reply_of(1), "OK");
     fixture_run(&node, 10);
