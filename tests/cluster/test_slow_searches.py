@@ -115,6 +115,12 @@ class FilteredNeighbors(unittest.TestCase):
         self.client.send("SET", "unrelated", 1)
         self.assertTrue(has_input(self.client, 3))
 
+    def test_documents_are_written_and_indexed_meanwhile(self):
+        self.assertTrue(self.add_documents(3))
+        self.client.send("FT.SEARCH", "docs", "@id:{8999}", "NOCONTENT")
+        self.assertTrue(has_input(self.client, 3))
+        self.assertEqual([1, b"doc:8999"], self.client.read())
+
 
 if __name__ == "__main__":
     harness.main()

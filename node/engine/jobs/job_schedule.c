@@ -32,8 +32,7 @@ bool job_schedule_has_memory(struct job *job)
     struct job **large = large_job_of(job);
     if (is_large && *large == NULL) *large = job;
 
-    /* The large search may be waiting for the index that this job has pinned. */
-    if (!is_large || *large == job || job->pinned != NULL) return true;
+    if (!is_large || *large == job) return true;
     job->begun_ms += shard->core->now_ms - job->ran_ms;
     lock_waiter_leave(job->eval.session); /* Without a snapshot, it may still have claims. */
     return false;

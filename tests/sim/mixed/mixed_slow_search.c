@@ -34,8 +34,6 @@ static bool may_stop(const struct searchers *searchers, const struct job *job)
 {
     const struct lock_waiter *waiter = lock_waiter_find(job->eval.session);
     if (!job->is_search || !job->reads_snapshot) return false;
-    /* A search still stops the indexer while it has the index pinned. */
-    if (job->pinned != NULL) return false;
     return job->snapshot != NULL ||
            (searchers->count == SEARCHERS_MAX && (waiter == NULL || waiter->claims == NULL));
 }
