@@ -256,32 +256,6 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
     return is_stuck ? core_park(shard->core, session, call) : CORE_LATER;
 }
 
-/* Compresses the command's large values before it is evaluated (prepare.h). Returns false if that must continue in
- * the next iteration. */
-static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
-                                 const struct call *call)
-{
-    struct core *core = shard->core;
-    const struct command *command = call->command;
-    const uint64_t max = core->config->max_value_size;
-    const bool is_one = command->key_last == 1; /* MSET and MSETEX set several keys. */
-    const struct prepare_rules rules = {.pack_above = core->config->compress_above_size,
-                                        .value_arg = is_one ? command->value_arg : 0};
-    if (session->head.task.is_long) return true;        /* A job copies its arguments. */
-    if (command->value_arg == 0) return true;           /* No argument is stored as a value. */
-    if (call->args[1].size > KEY_SIZE_MAX) return true; /* The command is rejected anyway. */
-    for (uint32_t i = 1; i < call->count; i++) {
-        const uint64_t size = call->args[i].size;
-        if (size > max || (size > PREPARE_ABOVE && is_one && i != rules.value_arg)) return true;
-    }
-    if (prepare_values(&session->head.prepare, &rules, call->args, call->count,
-                       &shard->work.prepare_left)) {
-        return true;
-    }
-    core->more = true;
-    return false;
-}
-
 static enum core_result defer_write(struct shard *shard, struct session *session,
                                     enum wait_reason reason)
 {
@@ -293,7 +267,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
                                       const struct call *call)
 {
     const struct command *command = call->command;
-    if (call->request.size > PREPARE_ABOVE && !is_prepared(shard, session, call))
+    if (call->request.size > PREPARE_ABOVE && !core_prepare_values(shard, session, call))
         return core_defer(session, WAIT_RUNNING);
     if ((command->flags & CMD_WRITE) != 0) {
         if (shard_holds_back(shard, session)) return defer_write(shard, session, WAIT_BACKPRESSURE);

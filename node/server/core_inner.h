@@ -160,6 +160,8 @@ enum core_result core_check_deadline(struct core *core, struct session *session)
 /* Forwards the command to the leader, or redirects the client there. */
 enum core_result core_forward_or_redirect(struct core *core, struct session *session,
                                           const struct call *call, bool is_redirect);
+/* core_prepare.c: compresses the command's large values (prepare.h). False: that continues in the next iteration. */
+bool core_prepare_values(struct shard *shard, struct session *session, const struct call *call);
 /* core.c: writes the send queue and the lanes of @peer until the socket buffer is full. */
 void core_flush_peer(struct core *core, struct peer *peer);
 /* core_peer.c */
