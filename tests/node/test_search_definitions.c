@@ -111,6 +111,19 @@ TEST(search_definitions, an_alias_ends_with_its_index)
     fixture_close(&node);
 }
 
+TEST(search_definitions, only_an_update_gives_an_alias_the_name_of_an_index)
+{
+    open_with_two_indexes();
+    EXPECT_HAS(ask("FT.ALIASADD a b"), "Alias conflicts with an existing index name");
+    EXPECT_HAS(ask("FT.ALIASADD a a"), "Alias conflicts with an existing index name");
+    EXPECT_HAS(ask("FT.ALIASADD a c"), "Unknown index name (or");
+    EXPECT_TEXT(ask("FT.ALIASUPDATE a b"), "OK");
+    EXPECT_TEXT(ask("FT.SEARCH a * NOCONTENT"), "1 a:1");
+    EXPECT_TEXT(ask("FT.DROPINDEX a"), "OK");
+    EXPECT_TEXT(ask("FT.SEARCH a * NOCONTENT"), "1 b:1");
+    fixture_close(&node);
+}
+
 TEST(search_definitions, only_live_aliases_count_toward_the_limit)
 {
     open_with_two_indexes();

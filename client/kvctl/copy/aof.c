@@ -108,10 +108,11 @@ static uint32_t drop_stream_options(struct slice *args, uint32_t count)
 
 uint32_t aof_translate(struct slice *args, uint32_t count)
 {
-    /* The names under which RediSearch logs its commands. */
+    /* The names under which RediSearch logs its commands. Its older releases add an alias with the name of an index,
+     * as FT.ALIASUPDATE does. */
     static const char *const renamed[][2] = {
         {"ft._createifnx", "FT.CREATE"},      {"ft._alterifnx", "FT.ALTER"},
-        {"ft._dropindexifx", "FT.DROPINDEX"}, {"ft._aliasaddifnx", "FT.ALIASADD"},
+        {"ft._dropindexifx", "FT.DROPINDEX"}, {"ft._aliasaddifnx", "FT.ALIASUPDATE"},
         {"ft._aliasdelifx", "FT.ALIASDEL"},
     };
     for (size_t i = 0; i < sizeof renamed / sizeof renamed[0]; i++) {

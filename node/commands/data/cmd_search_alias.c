@@ -31,7 +31,6 @@ static uint32_t prune(struct eval *eval)
     return count;
 }
 
-/* Returns NULL after an error reply. */
 static const struct indexer_index *find_index(struct eval *eval, struct slice name)
 {
     struct buf key = {0};
@@ -39,14 +38,28 @@ static const struct indexer_index *find_index(struct eval *eval, struct slice na
     if (name.size <= SCHEMA_NAME_SIZE_MAX)
         index = indexer_find(eval->core, schema_key(&key, eval->selected, name));
     buf_close(&key);
-    if (index == NULL) eval_error(eval, SEARCH_UNKNOWN_TEXT " (or name is an alias itself)");
     return index;
 }
 
-static void put_alias(struct eval *eval, struct slice key, bool is_new)
+/* Returns the index that the alias is to stand for, or NULL after an error reply. FT.ALIASUPDATE accepts the name of
+ * an index, since nothing else passes that name on without a gap, and kvctl copies such aliases with it. */
+static const struct indexer_index *find_target(struct eval *eval, enum change change)
+{
+    const struct indexer_index *index = find_index(eval, eval->args[2]);
+    if (index == NULL) {
+        eval_error(eval, SEARCH_UNKNOWN_TEXT " (or name is an alias itself)");
+    } else if (change == ADD && find_index(eval, eval->args[1]) != NULL) {
+        eval_error(eval, "Alias conflicts with an existing index name: to take over that name when "
+                         "its index is dropped, use FT.ALIASUPDATE");
+        return NULL;
+    }
+    return index;
+}
+
+static void put_alias(struct eval *eval, struct slice key, enum change change, bool is_new)
 {
     uint8_t room[SEARCH_ALIAS_VALUE_SIZE];
-    const struct indexer_index *index = find_index(eval, eval->args[2]);
+    const struct indexer_index *index = find_target(eval, change);
     if (index == NULL || !cmd_search_permits(eval, index->definition, USER_READ) ||
         !eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
                              "ERR aliases require that all members run release 0.5 or "
@@ -85,7 +98,7 @@ static void change_alias(struct eval *eval, struct slice key, enum change change
         eval_delete(eval, key, &item);
         eval_ok(eval);
     } else {
-        put_alias(eval, key, old == NULL);
+        put_alias(eval, key, change, old == NULL);
     }
 }
 
