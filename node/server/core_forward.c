@@ -15,6 +15,7 @@
 #include "node/session/session_route.h"
 #include "node/sharding/router/merge.h"
 #include "node/sharding/router/routed.h"
+#include "node/transactions/cmd_search_drop.h"
 #include "node/engine/jobs/uploads.h"
 
 #define FORWARD_COUNT_MAX 2048u
@@ -105,6 +106,16 @@ static enum core_result relay(struct core *core, struct session *session, const 
     return core_defer(session, WAIT_FORWARDED);
 }
 
+static bool take_drop_reply(struct core *core, struct session *session, struct slice request,
+                            struct slice reply, struct buf *out)
+{
+    (void)core;
+    (void)request;
+    reply = cmd_search_drop_adapt(session, reply);
+    buf_append(out, reply.data, reply.size);
+    return true;
+}
+
 NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct session *session,
                                                    const struct call *call, bool is_redirect)
 {
@@ -158,6 +169,8 @@ NOINLINE enum core_result core_forward_or_redirect(struct core *core, struct ses
     if (is_sent && (call->command->flags & CMD_BLOCKS) != 0 &&
         !getkeys_may_block(call->command, call->args, call->count))
         pending_last(&session->forward.queue)->may_block = false;
+    if (is_sent && call->command->plan == PLAN_SEARCH_DROP && cmd_search_drop_is_kvctl(session))
+        pending_last(&session->forward.queue)->take = take_drop_reply;
     if (is_sent && call->command->kind != COMMAND_ORDINARY) {
         struct pending_request *forward = pending_last(&session->forward.queue);
         if (call->command->kind == COMMAND_WATCH && !session->client.is_routed)

@@ -81,6 +81,8 @@ struct session_client {
     bool is_probed, knows_leader; /* The probe is sent, and its result (node/replication/role.h). */
     bool is_routed; /* An upstream session that serves a router (node/sharding/router/routed.h). */
     bool is_split;  /* It serves one shard's part of a range query or feed of that router. */
+    /* Its first SELECTs have named this many databases in order, from 0; UINT8_MAX: it has left that order. */
+    uint8_t probed_count;
     uint32_t
         job_credit; /* Bytes that it may write to a full database (node/engine/memory/growth.h). */
     uint64_t workers_version; /* workers.version when it was last found not to be a worker. */

@@ -7,6 +7,20 @@
 #include "node/session/user.h"
 #include "node/transactions/eval_job.h"
 
+#define KVCTL_TEXT SEARCH_UNKNOWN_DROP_TEXT ": no such index"
+
+bool cmd_search_drop_is_kvctl(const struct session *session)
+{
+    return session->client.probed_count == SPACE_DATABASES;
+}
+
+struct slice cmd_search_drop_adapt(const struct session *session, struct slice reply)
+{
+    const bool is_missing = slice_equal(reply, slice_text("-" SEARCH_UNKNOWN_DROP_TEXT "\r\n"));
+    return is_missing && cmd_search_drop_is_kvctl(session) ? slice_text("-" KVCTL_TEXT "\r\n")
+                                                           : reply;
+}
+
 static void open_and_lock(struct search *search, struct eval *part)
 {
     if (!search_open(search, part, part->selected, part->args[1]))
@@ -63,7 +77,8 @@ static void drop(struct eval *eval)
     struct buf key = {0};
     struct item item = search_open_definition(eval, eval->args[1], &key);
     if (!item.exists) {
-        eval_error(eval, SEARCH_UNKNOWN_DROP_TEXT);
+        eval_error(eval,
+                   cmd_search_drop_is_kvctl(eval->session) ? KVCTL_TEXT : SEARCH_UNKNOWN_DROP_TEXT);
     } else if (keeps_documents(eval)) {
         drop_definition(eval, buf_slice(&key), &item);
     } else if (eval->shard->ownership != NULL) {

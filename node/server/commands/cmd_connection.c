@@ -112,6 +112,10 @@ void cmd_hello(struct eval *eval)
 
 void cmd_select(struct eval *eval)
 {
+    uint8_t *count = &eval->session->client.probed_count;
+    if (*count < SPACE_DATABASES)
+        *count = slice_equal(eval->args[1], slice_text(databases_text(*count))) ? *count + 1
+                                                                                : UINT8_MAX;
     if (databases_read_name(eval, 1, "SELECT", &eval->session->database)) eval_ok(eval);
 }
 

@@ -17,6 +17,7 @@
 #include "node/runtime/sharding.h"
 #include "node/session/sessions.h"
 #include "node/sharding/global/global_inner.h"
+#include "node/transactions/cmd_search_drop.h"
 #include "storage/base/mem.h"
 
 #define NOT_COPIED_TEXT                                                                            \
@@ -155,6 +156,7 @@ static bool has_reply(struct core *core, const struct session *session, struct c
     if (result == RPC_REPLY && session->mode == CLIENT_MODE_CLUSTER &&
         slice_equal(reply, slice_text("-ERR Library not found\r\n")))
         reply = slice_text("+OK\r\n");
+    if (result == RPC_REPLY) reply = cmd_search_drop_adapt(session, reply);
     if (result == RPC_REPLY && change->lacks_share) slot_share_note_reply(core, session, reply);
     if (result == RPC_REPLY) buf_append(&change->reply, reply.data, reply.size);
     if (result == RPC_FAILED)
