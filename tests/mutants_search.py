@@ -8,6 +8,20 @@ VECTORS = ["test_search_vectors"]
 
 MUTANTS = [
     (
+        "index: a swap gets no credit for the index that it replaces",
+        "node/commands/index_admission.c",
+        "report->replaced_size += held_size(core->shard, index);",
+        "report->replaced_size += 0 * held_size(core->shard, index);",
+        ["test_index_admission replaces"],
+    ),
+    (
+        "index: an estimate misses the writes before its command",
+        "node/commands/index_admission.c",
+        "admission->batch = view_newest_batch(core->shard);",
+        "admission->batch = 0;",
+        ["test_index_admission pipeline"],
+    ),
+    (
         "index: accepted writes reserve no memory",
         "node/engine/memory/growth.c",
         "if (rejection == NULL) memory_reserve_for_search(shard, shard->growth.search_size);",

@@ -33,6 +33,7 @@ static NOINLINE void release_head(struct session *session)
     }
     mem_free(head->task.restart);
     session_head_end_scan(session);
+    if (head->estimate != NULL) head->estimate->end(head->estimate);
     fetch_end(head->fetch);
     prepare_end(head->prepare);
     if (head->lock != NULL) kvlock_leave(head->lock);
@@ -44,10 +45,10 @@ static void end_head(struct session *session)
 {
     struct head *head = &session->head;
     CHECK(head->query == NULL);
-    /* One branch instead of seven, since this runs for every command. */
+    /* One branch instead of eight, since this runs for every command. */
     if (((uintptr_t)head->task.job | (uintptr_t)head->fetch | (uintptr_t)head->prepare |
          (uintptr_t)head->lock | (uintptr_t)head->blocked | (uintptr_t)head->task.restart |
-         (uintptr_t)head->scan) != 0)
+         (uintptr_t)head->scan | (uintptr_t)head->estimate) != 0)
         release_head(session);
     /* The compiler clears these two parts inline, but would call memset() for the whole. */
     STATIC_CHECK(offsetof(struct head, slots) + sizeof head->slots == sizeof *head, "it is last");

@@ -384,6 +384,7 @@ void commandstats_end(struct core *core, struct session *session,
     if (!call->is_done) {
         const bool is_sliced = session->head.fetch != NULL || session->head.prepare != NULL ||
                                session->head.query != NULL || session->head.scan != NULL ||
+                               session->head.estimate != NULL ||
                                slowlog_cross_shard_ms(session) != 0;
         if (is_sliced || call->begun_ns != 0) session->work_ns += ns + 1; /* + 1 keeps it nonzero */
         return;

@@ -204,7 +204,8 @@ static bool is_time_sliced(const struct session *session)
 {
     const struct head *head = &session->head;
     return head->task.is_long || head->task.job != NULL || head->query != NULL ||
-           head->scan != NULL || head->fetch != NULL || head->prepare != NULL;
+           head->scan != NULL || head->fetch != NULL || head->prepare != NULL ||
+           head->estimate != NULL;
 }
 
 static void proxy_served(struct stages *stages, struct session *proxy, uint64_t begun_ns,

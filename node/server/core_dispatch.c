@@ -11,6 +11,7 @@
 #include "node/commands/cmd_tracking.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/index_admission.h"
 #include "node/commands/multi/txn.h"
 #include "node/commands/ranges/query.h"
 #include "node/commands/renamed.h"
@@ -269,6 +270,8 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     const struct command *command = call->command;
     if (call->request.size > PREPARE_ABOVE && !core_prepare_values(shard, session, call))
         return core_defer(session, WAIT_RUNNING);
+    if (session->head.estimate != NULL && !index_admission_advance(shard->core, session))
+        return core_defer(session, WAIT_INDEXER);
     if ((command->flags & CMD_WRITE) != 0) {
         if (shard_holds_back(shard, session)) return defer_write(shard, session, WAIT_BACKPRESSURE);
         if (shard->eviction.is_enabled &&

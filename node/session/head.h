@@ -107,6 +107,11 @@ struct head_scan {
     bool is_local;
 };
 
+/* The start of a larger struct (node/commands/index_admission.h). */
+struct head_estimate {
+    void (*end)(struct head_estimate *estimate); /* Frees it. */
+};
+
 /* All zero before the command is examined and after it completes. */
 struct head {
     uint64_t applied_batch;  /* Batch that must be applied first (CMD_APPLIED); 0: none. */
@@ -127,9 +132,10 @@ struct head {
     struct blocked *blocked;    /* Waiting for an element (blocking.h); NULL: not. */
     struct query *query;        /* Executing in slices (node/commands/ranges/query.h); NULL: not. */
     struct head_scan *scan;     /* NULL: none. */
-    struct head_acks acks;      /* Waiting for followers. */
-    struct head_read read;      /* Waiting for the log entries that the read must see. */
-    struct head_publish publish; /* Waiting for message delivery. */
+    struct head_estimate *estimate; /* Of the memory of search indexes; NULL: none. */
+    struct head_acks acks;          /* Waiting for followers. */
+    struct head_read read;          /* Waiting for the log entries that the read must see. */
+    struct head_publish publish;    /* Waiting for message delivery. */
     struct head_access access;
     struct head_task task;
     struct head_slots slots;

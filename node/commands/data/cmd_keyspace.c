@@ -1,6 +1,7 @@
 /* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
  * in a script or beside a write (node/engine/keys_in_flight.h). */
 #include "node/commands/flushes.h"
+#include "node/commands/index_admission.h"
 #include "node/commands/index_flushes.h"
 #include "node/engine/blocking.h"
 #include "node/engine/databases.h"
@@ -230,7 +231,7 @@ void cmd_swapdb(struct eval *eval)
     if (names[0] != names[1]) {
         if (eval->shard->ownership != NULL && !ownership_admits_swap(eval, names[0], names[1]))
             return;
-        if (!databases_have_level(eval)) return;
+        if (!databases_have_level(eval) || !index_admission_swap(eval, names)) return;
         const uint32_t ordinal = eval->shard->batches.open->effect_count;
         databases_swap(eval, names[0], names[1]);
         flushes_note(eval, ordinal);

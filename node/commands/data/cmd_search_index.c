@@ -3,6 +3,7 @@
 #include "node/commands/catalog.h"
 #include "node/commands/command.h"
 #include "node/commands/data/cmd_search.h"
+#include "node/commands/index_admission.h"
 #include "node/commands/index_flushes.h"
 #include "node/engine/cluster_version.h"
 #include "node/engine/eval_reserved.h"
@@ -232,7 +233,8 @@ static void alter(struct eval *eval, struct arena *arena, uint32_t first)
         eval_error(eval, SEARCH_NO_ROOM_TEXT);
     } else if (eval_requires_level(eval, WIRE_LEVEL_CHUNKS,
                                    "ERR FT.ALTER requires that all members run release 0.5 or "
-                                   "later: " CLUSTER_VERSION_ADVICE)) {
+                                   "later: " CLUSTER_VERSION_ADVICE) &&
+               index_admission_alter(eval, buf_slice(key), buf_slice(definition))) {
         eval_put(eval, buf_slice(key), buf_slice(definition), 0, &item);
         eval_ok(eval);
     }

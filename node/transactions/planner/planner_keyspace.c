@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "node/acl/login.h"
+#include "node/commands/index_admission.h"
 #include "node/commands/manual.h"
 #include "node/commands/ranges/query.h"
 #include "node/engine/databases.h"
@@ -382,6 +383,20 @@ static bool take_out(struct planner *planner, uint8_t database)
     return true;
 }
 
+/* False after an error reply. The transaction restarts after an estimate, so that it holds no locks meanwhile. */
+static bool admits_indexes(struct planner *planner, const uint8_t names[2])
+{
+    struct eval *part = planner->part;
+    const struct flushes_by_key *flushes = &eval_job_of(part)->flushes;
+    /* The samples would not see the keys that an earlier swap has moved. */
+    if ((flushes->swapped & (1u << names[0] | 1u << names[1])) != 0) return true;
+    if (index_admission_swap_across(part, names,
+                                    flushes->flushall != 0 ? ALL_DATABASES : flushes->flushdb))
+        return true;
+    if (part->waits) task_exit(planner->job, TASK_WAITS);
+    return false;
+}
+
 /* Slots stay with their shards, so the keys themselves change places. */
 void planner_swapdb(struct planner *planner)
 {
@@ -391,6 +406,7 @@ void planner_swapdb(struct planner *planner)
     uint8_t names[2];
     struct slice reply;
     if (!databases_read_swapped(part, names)) return;
+    if (names[0] != names[1] && !admits_indexes(planner, names)) return;
     eval_ok(part);
     if (names[0] == names[1]) return;
     (void)snprintf(flushes->swap, sizeof flushes->swap, "SWAPDB %u %u", names[0], names[1]);
