@@ -7,6 +7,7 @@
 #include "tests/node/search_fixture.h"
 
 #define TOO_LARGE "OOM the search index"
+#define VECTOR "VECTOR FLAT 6 TYPE FLOAT32 DISTANCE_METRIC L2 DIM "
 #define COSTS 4096u
 
 static void open_small(void)
@@ -81,6 +82,20 @@ TEST(index_admission, only_the_documents_of_the_index_count)
         EXPECT_TEXT(ask("FT.ALTER i SCHEMA ADD %st TEXT", i == 2 ? "$." : ""), "OK");
         EXPECT_TEXT(ask("FT.DROPINDEX i"), "OK");
     }
+    fixture_close(&node);
+}
+
+TEST(index_admission, vectors_count_by_their_size)
+{
+    open_small();
+    ask("FT.CREATE i SCORE_FIELD score SCHEMA n NUMERIC");
+    for (uint32_t i = 0; i < 300; i++)
+        ask("EVAL \"redis.call('HSET', KEYS[1], 'small', string.rep('aaaa', 8), 'large', "
+            "string.rep('aaaa', 8000))\" 1 k:%u",
+            i);
+    EXPECT_HAS(ask("FT.ALTER i SCHEMA ADD large " VECTOR "8000"), TOO_LARGE);
+    EXPECT_TEXT(ask("FT.ALTER i SCHEMA ADD small " VECTOR "8"), "OK");
+    EXPECT_TEXT(ask("FT.SEARCH i * LIMIT 0 0"), "300");
     fixture_close(&node);
 }
 
