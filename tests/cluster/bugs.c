@@ -48,12 +48,12 @@ static void trigger(const char *text, size_t size)
     }
 }
 
-void *pcre2_compile_8(const char *pattern, size_t size, uint32_t options, int *code, size_t *offset,
-                      void *context)
+/* The parser of regular expressions passes the rest of the pattern. */
+ssize_t utf8proc_iterate(const char *text, ssize_t size, int32_t *character)
 {
-    __typeof__(&pcre2_compile_8) next = dlsym(RTLD_NEXT, "pcre2_compile_8");
-    trigger(pattern, size);
-    return next(pattern, size, options, code, offset, context);
+    __typeof__(&utf8proc_iterate) next = dlsym(RTLD_NEXT, "utf8proc_iterate");
+    trigger(text, (size_t)size);
+    return next(text, size, character);
 }
 
 const char *sb_stemmer_stem(void *stemmer, const char *word, int size)

@@ -133,7 +133,7 @@ class Scenarios:
     def test_regular_expressions_and_functions(self):
         self.assertEqual(b'["red"]', self.ours.call("JSON.GET", "doc:2", '$[?(@ =~ "(?i)^R.d$")]'))
         self.ours.call("JSON.SET", "slow", "$", json.dumps(["a", "a" * 60 + "!"]))
-        self.assertRaisesRegex(ReplyError, "TOOBIG", self.ours.call, "JSON.DEL", "slow", '$[?(@ =~ "(a+)+$")]')
+        self.assertRaisesRegex(ReplyError, "TOOBIG", self.ours.call, "JSON.DEL", "slow", '$[?(@ =~ "(a+)+\\\\Z")]')
         self.assertEqual(2, self.ours.call("JSON.ARRLEN", "slow"))
         load = "FT.AGGREGATE", "idx", "*", "LOAD", 4, "@color", "$.n", "AS", "n", "FILTER", "@n == 3", "APPLY"
         rows = self.ours.call(*load, "format('%s %s', upper(@color), timefmt(@n * 86400, '%F'))", "AS", "x")

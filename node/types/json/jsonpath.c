@@ -47,6 +47,11 @@ bool jsonpath_has_regex(const struct jsonpath *path)
     return path->regex_count > 0;
 }
 
+bool jsonpath_needs_release_0_6(const struct jsonpath *path)
+{
+    return path->needs_release_0_6;
+}
+
 struct slice jsonpath_text(const struct jsonpath *path)
 {
     return path->text;

@@ -29,6 +29,8 @@ bool jsonpath_is_legacy(const struct jsonpath *path);
 bool jsonpath_is_root(const struct jsonpath *path);
 /* True if @path uses =~, which release 0.4 cannot parse. */
 bool jsonpath_has_regex(const struct jsonpath *path);
+/* True if release 0.5 rejects a regular expression of @path, which was parsed with a budget. */
+bool jsonpath_needs_release_0_6(const struct jsonpath *path);
 /* The path in JSONPath syntax. Borrows from @path. */
 struct slice jsonpath_text(const struct jsonpath *path);
 /* @context need not be the one that compiled @path. */

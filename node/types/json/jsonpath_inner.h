@@ -55,7 +55,7 @@ struct jsonpath_instruction {
 
 struct jsonpath {
     struct slice text;
-    bool is_legacy;
+    bool is_legacy, needs_release_0_6;
     struct jsonpath_step *steps, *operand_steps;
     uint32_t step_count;
     struct jsonpath_instruction *instructions;

@@ -231,11 +231,13 @@ static bool parse_regex(struct compiler *compiler, struct jsonpath_instruction *
     if (compiler->engine == NULL)
         compiler->engine = jsonpath_regex_engine(compiler->context, &compiler->exceeds_limit);
     const struct slice pattern = document_string(compiler->context, test->operands[1].literal);
-    if (compiler->regex_cost != NULL && !jsonpath_regex_add_cost(pattern, compiler->regex_cost))
-        return fail(compiler, "an index has at most 16 regular expressions, and fewer if they "
-                              "ignore case in wide ranges");
-    test->regex = jsonpath_regex_compile(compiler->engine, pattern, &compiler->problem);
-    return test->regex != NULL;
+    test->regex = jsonpath_regex_compile(compiler->engine, pattern, compiler->regex_cost,
+                                         &compiler->problem);
+    if (test->regex == NULL) return false;
+    if (compiler->regex_cost != NULL &&
+        jsonpath_regex_needs_release_0_6(compiler->engine, test->regex))
+        compiler->path->needs_release_0_6 = true;
+    return true;
 }
 
 static bool parse_test(struct compiler *compiler)
