@@ -51,6 +51,32 @@ class BloomFilters(unittest.TestCase):
         self.assertEqual([1, 0], node.call("BF.MEXISTS", "sparse", "a", "c"))
 
 
+class RegularExpressions(unittest.TestCase):
+    def test_a_definition_has_only_the_syntax_of_0_5_until_the_upgrade_is_finalized(self):
+        old, new = r'$[?(@ =~ "\\Qa.\\E|^b++$")]', r'$[?(@ =~ "\\u0063")]'
+        cluster = self.enterContext(harness.Cluster(1, start=False))
+        node = cluster.nodes[0]
+        node.bin = RELEASE_0_5
+        node.start().wait_serving().call("JSON.SET", "k", "$", '["a.", "ab", "bb", "c"]')
+        node.call("FT.CREATE", "old", "ON", "JSON", "SCHEMA", old, "AS", "f", "TAG")
+        changes = ("FT.CREATE", "new", "ON", "JSON", "SCHEMA"), ("FT.ALTER", "old", "SCHEMA", "ADD")
+
+        replace(node, TODAY)
+        self.assertCountEqual([b"a.", b"bb"], node.call("FT.TAGVALS", "old", "f"))
+        self.assertEqual(b'["c"]', node.call("JSON.GET", "k", new))
+        node.call("FT.CREATE", "common", "ON", "JSON", "SCHEMA", '$[?(@ =~ "^c")]', "AS", "f", "TAG")
+        for change in changes:
+            self.assertRaisesRegex(harness.ReplyError, "release 0.6.*upgrade finalize", node.call, *change, new, "AS", "g", "TAG")
+
+        replace(node, RELEASE_0_5)
+        self.assertEqual([b"c"], node.call("FT.TAGVALS", "common", "f"))
+        replace(node, TODAY)
+        self.assertEqual(0, cluster.kvctl("upgrade", "finalize", "--yes").returncode)
+        for change in changes:
+            node.call(*change, new, "AS", "g", "TAG")
+            self.assertEqual([b"c"], node.call("FT.TAGVALS", change[1], "g"))
+
+
 class Sharded(RollingUpgrade):
     lead = test_upgrade_0_3.Sharded.lead
     expect_transactions = test_upgrade_0_3.Sharded.expect_transactions

@@ -116,6 +116,18 @@ static bool use_version(struct eval *eval, enum schema_version version)
                                "later: " CLUSTER_VERSION_ADVICE);
 }
 
+/* A member of release 0.5 would ignore a definition that it cannot parse. False after an error reply. */
+static bool allows_paths(struct eval *eval, const struct schema *schema)
+{
+    for (uint32_t i = 0; i < schema->field_count; i++) {
+        if (schema->fields[i].path != NULL && jsonpath_needs_release_0_6(schema->fields[i].path))
+            return eval_requires_level(eval, WIRE_LEVEL_FINALIZE,
+                                       "ERR this regular expression requires that all members run "
+                                       "release 0.6 or later: " CLUSTER_VERSION_ADVICE);
+    }
+    return true;
+}
+
 static void create(struct eval *eval, enum schema_version version, struct slice key,
                    struct slice definition)
 {
@@ -176,7 +188,8 @@ void cmd_ft_create(struct eval *eval)
                   definition);
     if (!parse(eval, &arena, buf_slice(definition), &schema, error)) {
         eval_error(eval, error);
-    } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ)) {
+    } else if (cmd_search_permits(eval, buf_slice(definition), USER_READ) &&
+               allows_paths(eval, &schema)) {
         create(eval, version, schema_key(arena_buf(&arena), eval->selected, eval->args[1]),
                buf_slice(definition));
     }
@@ -210,7 +223,7 @@ static bool append_fields(struct eval *eval, struct arena *arena, uint32_t first
     /* A word such as SORTABLE would change the last of the old fields. */
     if (schema_declared_count(&schema) > old_count &&
         schema.fields[old_count].identifier.data == definition->data + first_offset)
-        return true;
+        return allows_paths(eval, &schema);
     return eval_errorf(eval, "ERR SCHEMA ADD needs a new field, but '%.*s' is an option of fields",
                        ARGUMENTS_SHOW(eval->args[first]));
 }
