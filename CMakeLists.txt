@@ -96,7 +96,7 @@ if(protocol_sources)
 endif()
 if(core_sources)
   kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM PkgConfig::UTF8PROC
-             PkgConfig::PCRE2 PkgConfig::CBOR ${STEMMER_LIBRARY} kv_lua m)
+             PkgConfig::PCRE2 PkgConfig::CBOR ${STEMMER_ARCHIVE} kv_lua m)
 endif()
 if(host_sources)
   kv_library(kv_host ${host_sources} LINK kv_core kvclient_static PkgConfig::UV PkgConfig::SSL

@@ -8,7 +8,7 @@ sysroot=${sysroot:-}
 triplet=${triplet:-$(gcc -print-multiarch)}
 # No ELF header names these: kvctl loads libcurl for S3, and glibc loads libgcc for stack traces.
 loaded_at_run_time=(libcurl.so.4 libgcc_s.so.1)
-linked_statically=(liblua5.1-0-dev libraft-dev lua-bitop-dev)
+linked_statically=(liblua5.1-0-dev libraft-dev libstemmer-dev lua-bitop-dev)
 
 query() { dpkg-query --admindir="$sysroot/var/lib/dpkg" "$@"; }
 

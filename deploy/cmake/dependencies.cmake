@@ -52,10 +52,21 @@ kv_need(SODIUM libsodium 1.0.18 libsodium)
 kv_need(UTF8PROC libutf8proc 2.6 libutf8proc)
 kv_need(PCRE2 libpcre2-8 10.36 PCRE2)
 kv_need(CBOR libcbor 0.8 libcbor)
-# libstemmer has no file for pkg-config.
-find_library(STEMMER_LIBRARY stemmer)
-if(NOT STEMMER_LIBRARY)
-  message(FATAL_ERROR "libstemmer 2.2 or newer is needed, none was found: run deploy/deps")
+# Every replica serves searches, so all must have the same stems. Snowball 3 changes them under the same soname, so
+# libstemmer is linked statically. It has no version number, but each release since 2.2 has added algorithms.
+find_library(STEMMER_ARCHIVE libstemmer.a NO_CACHE)
+if(NOT STEMMER_ARCHIVE)
+  message(FATAL_ERROR "The static library libstemmer.a is needed, none was found: run deploy/deps")
+endif()
+file(STRINGS ${STEMMER_ARCHIVE} stemmers REGEX "^[a-z_]+_UTF_8_stem$")
+list(TRANSFORM stemmers REPLACE _UTF_8_stem "")
+list(REMOVE_DUPLICATES stemmers)
+list(SORT stemmers)
+set(stemmers_of_2_2 arabic armenian basque catalan danish dutch english finnish french german greek hindi hungarian
+  indonesian irish italian lithuanian nepali norwegian porter portuguese romanian russian serbian spanish swedish tamil
+  turkish yiddish)
+if(NOT stemmers STREQUAL stemmers_of_2_2)
+  message(FATAL_ERROR "Exactly libstemmer 2.2.0 is needed, but ${STEMMER_ARCHIVE} has other algorithms: run deploy/deps")
 endif()
 kv_need(LZ4 liblz4 1.9 liblz4)
 kv_need(URING liburing 2.3 liburing)

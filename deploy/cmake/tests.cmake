@@ -87,10 +87,10 @@ if(NOT KV_FUZZ)
     # Lua's archive cannot be part of a shared library, so it stays in each program with the code that uses its internals.
     target_sources(kv_test_shared PRIVATE $<FILTER:$<TARGET_OBJECTS:${library}>,EXCLUDE,/node/lua/[^/]+$>)
   endforeach()
-  # Nor can libraft's: each program links it, and exports what this library calls.
+  # Nor can those of libraft and libstemmer: each program links them, and exports what this library calls.
   target_link_libraries(kv_test_shared INTERFACE ${test_libraries}
     PRIVATE kv_flags PkgConfig::CRYPTO PkgConfig::SODIUM PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::UTF8PROC
-    PkgConfig::PCRE2 PkgConfig::CBOR ${STEMMER_LIBRARY} Threads::Threads m)
+    PkgConfig::PCRE2 PkgConfig::CBOR Threads::Threads m)
   target_link_options(kv_test_shared PRIVATE -fno-lto LINKER:-Bsymbolic-functions)
   set(unit_libraries kv_test_shared)
 endif()

@@ -1,9 +1,13 @@
-/* stemmer.h - reduces a word to its stem with the Snowball algorithms (libstemmer), as Redis does. */
+/* stemmer.h - reduces a word to its stem with the Snowball algorithms (libstemmer), as Redis does.
+ *
+ * The build links one release of the library statically, so every node computes the same stems. */
 #ifndef KV_SEARCH_STEMMER_H
 #define KV_SEARCH_STEMMER_H
 
 #include "node/search/arguments.h"
 
+/* Identifies the rules, for whatever stores stems. Other rules would also need a new version of indexes. */
+#define STEMMER_RULES "snowball-2.2"
 #define STEMMER_DEFAULT_LANGUAGE "english"
 #define STEMMER_WORD_SIZE_MAX 128u /* Also of a stem. */
 #define STEMMER_UNITS 2u           /* The work for one word. */

@@ -24,10 +24,12 @@ static void compute(long ms)
 static void trigger(const char *text, size_t size)
 {
 #define IS(name) (size == strlen(name) && memcmp(text, name, size) == 0)
-    void (*check_failed)(const char *, int, const char *, const char *) = dlsym(RTLD_DEFAULT,
-                                                                                "check_failed");
     if (IS("segfault")) *(volatile int *)8 = 0;
-    if (IS("assertion")) check_failed("file.c", 1, "function", "false");
+    if (IS("assertion")) {
+        void (*fail)(const char *, int, const char *, const char *) = dlsym(RTLD_DEFAULT,
+                                                                            "check_failed");
+        fail("file.c", 1, "function", "false");
+    }
     if (IS("endless")) compute(300000);
     pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
     for (int i = 0; IS("deadlock") && i < 2; i++) pthread_mutex_lock(&mutex);
@@ -56,11 +58,13 @@ ssize_t utf8proc_iterate(const char *text, ssize_t size, int32_t *character)
     return next(text, size, character);
 }
 
-const char *sb_stemmer_stem(void *stemmer, const char *word, int size)
+/* libstemmer is linked statically, but it copies each word with this function. */
+void *memmove(void *to, const void *from, size_t size)
 {
-    __typeof__(&sb_stemmer_stem) next = dlsym(RTLD_NEXT, "sb_stemmer_stem");
-    trigger(word, (size_t)size);
-    return next(stemmer, word, size);
+    static __typeof__(&memmove) next;
+    if (next == NULL) next = dlsym(RTLD_NEXT, "memmove");
+    trigger(from, size);
+    return next(to, from, size);
 }
 
 int crypto_hash_sha256(unsigned char *hash, const char *text, unsigned long long size)

@@ -34,7 +34,8 @@ class Distributions(unittest.TestCase):
     def run_on(self, release, versions, *command):
         """Nothing is installed. The repository has each package in a new version, or in that of `versions`, or not at all."""
         listed = subprocess.check_output(["deploy/deps", "--list"], cwd=harness.TOP, text=True)
-        offered = {line.split()[0]: "99-1" for line in listed.splitlines()} | {"libraft-dev": "0.22.1-1build1"} | versions
+        offered = {line.split()[0]: "99-1" for line in listed.splitlines()}
+        offered |= {"libraft-dev": "0.22.1-1build1", "libstemmer-dev": "2.2.0-4build1"} | versions
         offered["libraft0"] = offered["libraft-dev"]
         system = self.system
         for name, text in {
@@ -68,7 +69,8 @@ class Distributions(unittest.TestCase):
             (UBUNTU, {"libraft-dev": "0.22.0-1"}, "libraft-dev (exactly 0.22.1): apt offers 0.22.0-1"),
             (UBUNTU, {"libraft-dev": "0.22.10-1"}, "apt offers 0.22.10-1"),
             (UBUNTU, {"cmake": "1:3.22.1-1"}, "cmake (3.25 or newer)"),
-            (UBUNTU, {"libstemmer-dev": None}, "libstemmer-dev: apt offers none"),
+            (UBUNTU, {"libstemmer-dev": None}, "libstemmer-dev (exactly 2.2.0): apt offers none"),
+            (UBUNTU, {"libstemmer-dev": "3.0.1-1"}, "libstemmer-dev (exactly 2.2.0): apt offers 3.0.1-1"),
             ('ID=rocky\nID_LIKE="rhel fedora"\n', {}, "static libraft 0.22.1"),
         ):
             with self.subTest(reason):
@@ -94,6 +96,15 @@ class Distributions(unittest.TestCase):
             done = subprocess.run(["cmake", "-G", "Ninja", "-S", harness.TOP, "-B", self.system / "build"], capture_output=True,
                                   text=True, timeout=120, check=False, env={**os.environ, "PKG_CONFIG_PATH": self.system})
             self.assertIn(f"Exactly libraft 0.22.1 is needed, found {version}", done.stderr)
+
+    def test_cmake_rejects_a_libstemmer_with_other_algorithms(self):
+        archive = self.system / "libstemmer.a"
+        shutil.copy(subprocess.check_output(["cc", "-print-file-name=libstemmer.a"], text=True).strip(), archive)
+        subprocess.run(["cc", "-xc", "-c", "-o", self.system / "new.o", "-"], input=b"void dutch_porter_UTF_8_stem(void) {}", check=True)
+        subprocess.run(["ar", "r", archive, self.system / "new.o"], check=True)
+        done = subprocess.run(["cmake", "-G", "Ninja", "-S", harness.TOP, "-B", self.system / "build", f"-DCMAKE_LIBRARY_PATH={self.system}"],
+                              capture_output=True, text=True, timeout=120, check=False)
+        self.assertIn("Exactly libstemmer 2.2.0 is needed", done.stderr)
 
 
 class Versions(unittest.TestCase):

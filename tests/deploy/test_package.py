@@ -105,6 +105,13 @@ class Packages(unittest.TestCase):
             *glob.glob(self.packages + "/*.deb"),
         )
 
+    def test_libstemmer_is_built_in_and_credited(self):
+        package = self.package("flashkv")
+        self.assertNotIn("stemmer", run("dpkg-deb", "--field", package, "Depends"))
+        self.assertIn("snowball (= 2.2.0", run("dpkg-deb", "--field", package, "Built-Using"))
+        self.assertIn("/copyright.libstemmer", run("dpkg-deb", "--contents", package))
+        self.assertNotIn("sb_stemmer", run("nm", f"{harness.BIN}/kvctl"), "flashkv-client does not credit it")
+
     def test_libraft_is_built_in_and_credited(self):
         package = self.package("flashkv")
         self.assertNotIn("raft", run("dpkg-deb", "--field", package, "Depends"))

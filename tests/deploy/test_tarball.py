@@ -159,10 +159,10 @@ class Tarball(unittest.TestCase):
         for path in self.top.rglob("*"):
             self.assertTrue(path.resolve(strict=True).is_relative_to(self.top.resolve()), path)
         packages = re.findall(r"(?m)^(\S+) +(\S+)=\S+$", (self.top / "THIRD-PARTY").read_text("utf-8"))
-        self.assertLess({"glibc", "openssl", "curl", "krb5", "raft", "lua5.1", "lua-bitop"}, {source for _, source in packages})
+        self.assertLess({"glibc", "openssl", "curl", "krb5", "raft", "snowball", "lua5.1", "lua-bitop"}, {source for _, source in packages})
         for name in ("LICENSE", "share/common-licenses/LGPL-3", *(f"share/doc/{name}/copyright" for name, _ in packages)):
             self.assertGreater((self.top / name).stat().st_size, 500, name)
-        self.assertEqual([], list(self.top.glob("lib/libraft*")))
+        self.assertEqual([], [*self.top.glob("lib/libraft*"), *self.top.glob("lib/libstemmer*")])
 
     def test_a_cluster_with_tls_finds_its_members_by_name(self):
         self.path("/etc/hosts").write_text("127.0.0.2 b.test\n")  # a.test comes from the name server.
