@@ -169,6 +169,12 @@ TEST(jsonpath_regex, patterns_of_release_0_5_keep_their_meaning)
     release();
 }
 
+TEST(jsonpath_regex, an_ascii_boundary_does_not_depend_on_case_folding)
+{
+    EXPECT_TEXT(filter("(?i-u)\\b", "[\"ſ\",\"s\"]"), "\"s\"");
+    release();
+}
+
 TEST(jsonpath_regex, a_class_is_not_confused_with_that_of_an_earlier_pattern)
 {
     EXPECT_TEXT(select_text("$[?(@[0] =~ @[1])][1]",

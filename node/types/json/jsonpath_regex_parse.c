@@ -212,7 +212,9 @@ static bool emit_class(struct parser *parser, enum regex_opcode opcode, const ch
              slice_equal_short(automaton->classes[number].source, class.source)))
         number++;
     if (number == automaton->class_count) {
-        const uint32_t options = (parser->flags & CASELESS) != 0 ? PCRE2_CASELESS : 0;
+        /* Folding would add U+017F and U+212A to the word characters of an ASCII boundary. */
+        const bool folds = (parser->flags & CASELESS) != 0 && opcode == REGEX_CLASS;
+        const uint32_t options = folds ? PCRE2_CASELESS : 0;
         if (!jsonpath_regex_compile_class(engine, text, options, &class))
             return fail(parser, "unknown Unicode property after \\p, or too large a class");
         automaton->classes = jsonpath_regex_grow(engine, automaton->classes, sizeof class,
