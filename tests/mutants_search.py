@@ -1,9 +1,10 @@
-"""Bugs in the memory accounting, checkpoints, postings, backfills and vector scans of search. The format is that of mutants.py."""
+"""Bugs in the memory accounting, checkpoints, postings, backfills, scans and exports of search, as in mutants.py."""
 
 ADMISSION = ["test_search_admission"]
 CHECKPOINT = ["test_search_checkpoint"]
 BACKFILL = ["test_search_backfill"]
 MATCH = ["test_search_match"]
+EXPORT = ["test_search_export"]
 VECTORS = ["test_search_vectors"]
 
 MUTANTS = [
@@ -132,5 +133,19 @@ MUTANTS = [
         "if (indexer->is_backfilling)",
         "if (false)",
         BACKFILL,
+    ),
+    (
+        "export: a batch skips a key that no shard has answered for",
+        "node/search/search_batch.c",
+        "if (i == reply_count) break;",
+        "if (i == reply_count) continue;",
+        EXPORT,
+    ),
+    (
+        "export: a deleted key keeps its row",
+        "node/search/search_export_load.c",
+        "if (is_current && !is_document(search, walk->row.key)) return;",
+        "(void)is_document(search, walk->row.key);",
+        EXPORT,
     ),
 ]

@@ -60,6 +60,7 @@ struct head_restart {
     struct list *run_queue;
     /* Frees the router's state of a search when the command ends; may be NULL. */
     void (*end)(struct session *session);
+    struct router_export *export; /* That state for FT.CURSOR READ; may be NULL. */
     bool runs_script; /* It may call TIME, so its time is ordered like that of an ordinary job. */
     /* Its job locks the contended keys, and then fixes the time in all shards at once
      * (node/transactions/twopc/coordinator.h). */

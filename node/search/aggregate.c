@@ -6,15 +6,36 @@
 
 /* ---- one row --------------------------------------------------------------------------------- */
 
-/* Runs an APPLY or a FILTER. False if the row is rejected. */
+/* Runs an APPLY or a FILTER. */
+static enum aggregate_verdict try_step(const struct aggregate *aggregate,
+                                       const struct aggregate_step *step, struct cell *cells)
+{
+    const struct cell result = expression_evaluate(aggregate->context, &step->expression, cells);
+    if (expression_error(&step->expression) != NULL) return AGGREGATE_FAILED;
+    if (step->kind == AGGREGATE_FILTER)
+        return expression_is_true(&result) ? AGGREGATE_PASSED : AGGREGATE_REJECTED;
+    cells[step->slot] = result;
+    return AGGREGATE_PASSED;
+}
+
+/* The same, but an error ends the task. False if the row is rejected. */
 static bool evaluate(struct eval *eval, const struct aggregate *aggregate,
                      const struct aggregate_step *step, struct cell *cells)
 {
-    const struct cell result = expression_evaluate(aggregate->context, &step->expression, cells);
-    const char *error = expression_error(&step->expression);
-    if (error != NULL) task_fail(eval, error);
-    if (step->kind == AGGREGATE_FILTER) return expression_is_true(&result);
-    cells[step->slot] = result;
+    const enum aggregate_verdict verdict = try_step(aggregate, step, cells);
+    if (verdict == AGGREGATE_FAILED) task_fail(eval, expression_error(&step->expression));
+    return verdict == AGGREGATE_PASSED;
+}
+
+bool aggregate_run_row(struct eval *eval, const struct aggregate *aggregate, struct cell *cells,
+                       bool uses_filters)
+{
+    for (uint32_t i = 0; i < aggregate->step_count; i++) {
+        const struct aggregate_step *step = &aggregate->steps[i];
+        if ((step->kind == AGGREGATE_APPLY || (step->kind == AGGREGATE_FILTER && uses_filters)) &&
+            !evaluate(eval, aggregate, step, cells))
+            return false;
+    }
     return true;
 }
 
@@ -41,6 +62,37 @@ void aggregate_put_sort_key(const struct aggregate *aggregate, const struct aggr
         }
         cell_put_sort_key(aggregate->context, &cell, step->keys[i].is_descending, out);
     }
+}
+
+/* Sorts are stable, so an earlier one only breaks the ties of @step. */
+static void prepend_sort_key(const struct aggregate *aggregate, const struct aggregate_step *step,
+                             const struct cell *cells, struct buf *scratch, struct buf *out)
+{
+    const struct slice earlier = out->size > 0
+                                     ? arena_copy(aggregate->context->arena, buf_slice(out))
+                                     : slice_text("");
+    out->size = 0;
+    aggregate_put_sort_key(aggregate, step, cells, scratch, out);
+    buf_append(out, earlier.data, earlier.size);
+}
+
+enum aggregate_verdict aggregate_run_stage(const struct aggregate *aggregate,
+                                           const struct aggregate_stage *stage, struct cell *cells,
+                                           struct buf *scratch, struct buf *out)
+{
+    out->size = 0;
+    for (uint32_t i = stage->first_step; i < stage->end_step; i++) {
+        const struct aggregate_step *step = &aggregate->steps[i];
+        if (step->kind == AGGREGATE_SORTBY) prepend_sort_key(aggregate, step, cells, scratch, out);
+        if (step->kind >= AGGREGATE_SORTBY || !step->is_early) continue;
+        const enum aggregate_verdict verdict = try_step(aggregate, step, cells);
+        if (verdict == AGGREGATE_PASSED) continue;
+
+        out->size = 0;
+        if (verdict == AGGREGATE_FAILED) buf_text(out, expression_error(&step->expression));
+        return verdict;
+    }
+    return AGGREGATE_PASSED;
 }
 
 /* ---- all rows -------------------------------------------------------------------------------- */

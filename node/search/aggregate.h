@@ -4,7 +4,10 @@
  * any other name that a step uses before the first GROUPBY.
  *
  * The head of the pipeline runs in each shard, on one match at a time: the leading APPLY and FILTER steps, and then a
- * GROUPBY or a limit. The other steps run on the merged groups or rows. */
+ * GROUPBY or a limit. The other steps run on the merged groups or rows.
+ *
+ * An export (search_export.h) divides its pipeline into stages instead, each of which ends with a limit. Within a
+ * stage, no row affects whether another one passes, or what it is sorted by. */
 #ifndef KV_SEARCH_AGGREGATE_H
 #define KV_SEARCH_AGGREGATE_H
 
@@ -14,11 +17,12 @@
 
 #define AGGREGATE_PROPERTIES_MAX 512u
 #define AGGREGATE_STEPS_MAX 64u
+#define AGGREGATE_STAGES_MAX (AGGREGATE_STEPS_MAX + 1)
 
 struct aggregate_property {
     struct slice name;
     bool is_input;
-    bool is_early; /* The head needs it of every match. */
+    bool is_early; /* The head, or a stage, needs it of every match. */
     /* Of an input. */
     struct slice identifier;          /* What LOAD names; empty: the name must be in the schema. */
     const struct schema_field *field; /* NULL: it is not in the schema. */
@@ -30,6 +34,12 @@ struct aggregate_head {
     uint64_t offset, count;                    /* The rows that it keeps. */
     bool has_expressions;                      /* That are evaluated for every match. */
     bool needs_positions;                      /* See reducer_add(). */
+};
+
+struct aggregate_stage {
+    uint32_t first_step, end_step;
+    bool has_filter;
+    uint64_t offset, count; /* The rows that it keeps. */
 };
 
 struct aggregate {
@@ -67,6 +77,12 @@ enum aggregate_reach {
 };
 
 void aggregate_plan(struct aggregate *aggregate, enum aggregate_reach reach);
+/* For a pipeline without GROUPBY, instead of a head. Adds to the first @count @stages, and returns their new number,
+ * which is at least 1. */
+uint32_t aggregate_plan_stages(struct aggregate *aggregate, struct aggregate_stage *stages,
+                               uint32_t count);
+/* The rows will arrive in the order of the SORTBY that ends the head, so only its limit remains. */
+void aggregate_skip_head_sort(struct aggregate *aggregate);
 /* If the head only sorts by one input, returns that; otherwise NULL. */
 const struct aggregate_property *aggregate_sole_sort_key(const struct aggregate *aggregate,
                                                          bool *is_descending);
@@ -85,8 +101,19 @@ struct aggregate_table {
     uint64_t total; /* The count before the last LIMIT or MAX. */
 };
 
+enum aggregate_verdict { AGGREGATE_PASSED, AGGREGATE_REJECTED, AGGREGATE_FAILED };
+
+/* Evaluates @stage on the early @cells of a match. Replaces the contents of @out with its sort key, or with the error
+ * reply. Overwrites @scratch. */
+enum aggregate_verdict aggregate_run_stage(const struct aggregate *aggregate,
+                                           const struct aggregate_stage *stage, struct cell *cells,
+                                           struct buf *scratch, struct buf *out);
+
 /* These use the task of @eval. */
 
+/* Evaluates each APPLY on the @cells of one row, and with @uses_filters each FILTER. False if one rejects the row. */
+bool aggregate_run_row(struct eval *eval, const struct aggregate *aggregate, struct cell *cells,
+                       bool uses_filters);
 /* Evaluates the expressions of the head on the early @cells of a match. False if a FILTER rejects it. */
 bool aggregate_run_head(struct eval *eval, const struct aggregate *aggregate, struct cell *cells);
 /* Appends the sort key (cell_codec.h) of @cells for a SORTBY @step. Overwrites @scratch. */

@@ -69,6 +69,39 @@ void aggregate_plan(struct aggregate *aggregate, enum aggregate_reach reach)
     mark_expressions(aggregate, count);
 }
 
+uint32_t aggregate_plan_stages(struct aggregate *aggregate, struct aggregate_stage *stages,
+                               uint32_t count)
+{
+    struct aggregate_stage stage = {.count = INT64_MAX};
+    CHECK(!aggregate->is_grouped);
+    CHECK(count + aggregate->step_count <= AGGREGATE_STAGES_MAX);
+    for (uint32_t i = 0; i < aggregate->property_count; i++)
+        aggregate->properties[i].is_early = false;
+
+    for (uint32_t i = 0; i < aggregate->step_count; i++) {
+        struct aggregate_step *step = &aggregate->steps[i];
+        step->is_early = false;
+        if (step->kind == AGGREGATE_APPLY) continue;
+        stage.end_step = i + 1;
+        stage.has_filter |= step->kind == AGGREGATE_FILTER;
+        if (!is_limited(step)) continue;
+        stage.offset = step->offset;
+        stage.count = step->count;
+        stages[count++] = stage;
+        stage = (struct aggregate_stage){
+            .first_step = i + 1, .end_step = i + 1, .count = INT64_MAX};
+    }
+    if (count == 0 || stage.end_step > stage.first_step) stages[count++] = stage;
+    mark_expressions(aggregate, aggregate->step_count);
+    return count;
+}
+
+void aggregate_skip_head_sort(struct aggregate *aggregate)
+{
+    CHECK(aggregate->head.sort != NULL);
+    aggregate->steps[aggregate->head.step_count - 1].key_count = 0;
+}
+
 const struct aggregate_property *aggregate_sole_sort_key(const struct aggregate *aggregate,
                                                          bool *is_descending)
 {

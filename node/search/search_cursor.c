@@ -5,34 +5,29 @@
 #include "node/metadata/map/shard_map.h"
 #include "node/runtime/reply_scan.h"
 #include "node/runtime/sharding.h"
-#include "node/search/search.h"
+#include "node/search/search_result.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define DEFAULT_BATCH_COUNT 1000u
 #define IDLE_MS_MAX 300000u
-#define BATCH_SIZE (4u * MIB) /* A batch ends with the row that reaches this. */
-#define ID_BITS 53u           /* A JavaScript number holds no more. */
+#define ID_BITS 53u /* A JavaScript number holds no more. */
 #define CORES_MAX ((uint64_t)SHARDS_MAX * SHARD_MAP_NODES_MAX)
 
 STATIC_CHECK(CORES_MAX == 2048, "the layout of an id");
 
-/* The reply of an aggregation. It has one value for each row. */
-struct result {
-    uint8_t protocol;
-    struct slice header; /* RESP2: the total. RESP3: all that precedes the array of rows. */
-    struct slice rows;
-};
-
 struct cursor {
     struct list link;
     uint64_t id, owner;
-    uint8_t database;
+    uint8_t database, protocol;
     struct search_cursor_options options;
     uint64_t used_ms;
-    uint64_t term; /* At its creation. */
+    bool is_loading; /* The last read has not returned a batch, and may still be running. */
+    uint64_t term;   /* At its creation. */
     struct buf bytes;
-    struct result unread; /* Borrows from `bytes`. */
+    /* These borrow from `bytes`. There are either rows, or keys and a command. */
+    struct search_cursor_result unread;
+    struct search_cursor_command command;
 };
 
 struct search_cursors {
@@ -89,58 +84,38 @@ static uint64_t owner_of(const struct session *session)
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-static struct slice take_value(struct slice *values)
-{
-    uint64_t size = 0;
-    CHECK(reply_scan(&(struct reply_scan){0}, *values, &size) == RESP_OK);
-    const struct slice value = slice_of(values->data, size);
-    *values = slice_of(values->data + size, values->size - size);
-    return value;
-}
+struct batch_rows {
+    struct slice bytes;
+    uint64_t count;
+};
 
-static uint64_t take_length(struct slice *values, enum resp_kind kind)
+/* Removes up to @count_max values from @rows. The last one is that which reaches @size_max. */
+static struct batch_rows take_rows(struct slice *rows, uint64_t count_max, uint64_t size_max)
 {
-    struct reader reader = reader_of(*values);
-    const uint64_t length = reply_read_number(&reader, kind);
-    CHECK(!reader.bad);
-    *values = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
-    return length;
-}
-
-static struct result result_of(struct slice reply, uint8_t protocol)
-{
-    struct result result = {.protocol = protocol, .rows = reply};
-    if (protocol == 2) {
-        (void)take_length(&result.rows, RESP_ARRAY); /* Each batch has its own. */
-        result.header = take_value(&result.rows);
-        return result;
+    struct batch_rows batch = {.bytes = slice_of(rows->data, 0)};
+    for (; batch.count < count_max && rows->size > 0 && batch.bytes.size < size_max;
+         batch.count++) {
+        uint64_t size = 0;
+        CHECK(reply_scan(&(struct reply_scan){0}, *rows, &size) == RESP_OK);
+        batch.bytes.size += size;
+        *rows = slice_of(rows->data + size, rows->size - size);
     }
-
-    /* The rows are the last value of the map. */
-    struct slice name = {0};
-    for (uint64_t left = 2 * take_length(&result.rows, RESP_MAP); left > 1; left--)
-        name = take_value(&result.rows);
-    CHECK(slice_equal(name, slice_text("+results\r\n")));
-    result.header = slice_of(reply.data, reply.size - result.rows.size);
-    (void)take_length(&result.rows, RESP_ARRAY);
-    return result;
+    return batch;
 }
 
-/* Moves up to @count_max rows from @result to a reply in @out, which lacks only the id of the cursor. */
-static void put_batch(struct shard *shard, struct result *result, uint64_t count_max,
+/* Appends a reply that lacks only the id of the cursor. */
+static void put_batch(struct shard *shard, uint64_t total, struct batch_rows batch, int protocol,
                       struct buf *out)
 {
-    struct slice batch = slice_of(result->rows.data, 0);
-    uint64_t count = 0;
-    for (; count < count_max && result->rows.size > 0 && batch.size < BATCH_SIZE; count++)
-        batch.size += take_value(&result->rows).size;
-    work_charge(&shard->work, batch.size / KIB);
-
+    work_charge(&shard->work, batch.bytes.size / KIB);
     resp_put_array(out, 2);
-    if (result->protocol == 2) resp_put_array(out, 1 + count);
-    buf_append(out, result->header.data, result->header.size);
-    if (result->protocol == 3) resp_put_array(out, count);
-    buf_append(out, batch.data, batch.size);
+    search_reply_put_begin(total, batch.count, out, protocol);
+    buf_append(out, batch.bytes.data, batch.bytes.size);
+}
+
+static bool is_exhausted(const struct search_cursor_result *unread)
+{
+    return unread->rows.size == 0 && unread->keys.next.number == unread->keys.count;
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -165,6 +140,19 @@ static void update_options(struct search_cursor_options *options,
     if (given->batch_count > 0) options->batch_count = given->batch_count;
     if (given->idle_ms > 0)
         options->idle_ms = given->idle_ms < IDLE_MS_MAX ? given->idle_ms : IDLE_MS_MAX;
+}
+
+static struct search_cursor_options with_defaults(const struct search_cursor_options *given)
+{
+    struct search_cursor_options options = {.batch_count = DEFAULT_BATCH_COUNT,
+                                            .idle_ms = IDLE_MS_MAX};
+    update_options(&options, given);
+    return options;
+}
+
+uint64_t search_cursor_first_size(const struct search_cursor_options *options, struct slice rows)
+{
+    return take_rows(&rows, with_defaults(options).batch_count, SEARCH_BATCH_SIZE).bytes.size;
 }
 
 void search_cursor_prepare(struct eval *eval, const struct search_cursor_options *options)
@@ -214,6 +202,11 @@ static uint64_t size_limit(const struct shard *shard)
                                : config_shard_buffer_limit(shard->config, UINT64_MAX));
 }
 
+uint64_t search_cursor_size_max(const struct shard *shard)
+{
+    return size_limit(shard) / 4 * 3;
+}
+
 static void require_room(struct eval *task, uint64_t owner, uint64_t size)
 {
     uint32_t count = 0;
@@ -229,26 +222,44 @@ static void require_room(struct eval *task, uint64_t owner, uint64_t size)
     if (count >= SEARCH_CURSORS_MAX || own_count >= SEARCH_CURSORS_MAX / 2)
         task_fail(task, "TOOBIG too many cursors are open: read them to the end, delete them with "
                         "FT.CURSOR DEL, or lower their MAXIDLE");
-    if (size > size_limit(task->shard) || own_size > size_limit(task->shard) / 4 * 3)
+    if (size > size_limit(task->shard) || own_size > search_cursor_size_max(task->shard))
         task_fail(task, "OOM the unread rows of cursors exceed their share of memory-limit: load "
                         "fewer fields or rows, or delete other cursors with FT.CURSOR DEL");
 }
 
+/* Makes @part borrow from a copy in @bytes, which has the capacity for it. */
+static void keep(struct eval *task, struct buf *bytes, struct slice *part)
+{
+    const struct slice copy = slice_of(bytes->data + bytes->size, part->size);
+    CHECK(bytes->size + part->size <= bytes->capacity);
+    task_append(task, bytes, *part);
+    *part = copy;
+}
+
 /* Returns the id of a new cursor with a copy of @unread. */
 static uint64_t create(struct eval *task, const struct eval *command,
-                       const struct search_cursor_options *options, struct result unread)
+                       const struct search_cursor_options *options,
+                       struct search_cursor_result unread)
 {
     struct core *core = task->core;
     const uint64_t owner = owner_of(command->session);
-    const uint64_t size = unread.header.size + unread.rows.size;
+    struct buf *args = task_buf(task);
+    for (uint32_t i = 0; unread.keys.count > 0 && i < command->count; i++) {
+        buf_u32(args, (uint32_t)command->args[i].size);
+        task_append(task, args, command->args[i]);
+    }
+
+    struct search_cursor_command kept = {.args = buf_slice(args), .count = command->count};
+    const uint64_t size = unread.rows.size + unread.keys.list.size + unread.definition.size +
+                          args->size;
     if (size > MEMORY_SMALL_SIZE && !memory_is_available(task->shard, size))
         task_fail(task, MEMORY_OOM_TEXT);
     struct buf *bytes = task_buf(task);
-    (void)buf_reserve(bytes, size); /* Growth in steps would leave spare capacity. */
-    task_append(task, bytes, unread.header);
-    task_append(task, bytes, unread.rows);
-    unread.header.data = bytes->data;
-    unread.rows.data = bytes->data + unread.header.size;
+    (void)buf_reserve_exact(bytes, size); /* Growth in steps would leave spare capacity. */
+    keep(task, bytes, &unread.rows);
+    keep(task, bytes, &unread.keys.list);
+    keep(task, bytes, &unread.definition);
+    keep(task, bytes, &kept.args);
 
     /* The task does not pause from here on. */
     require_room(task, owner, size);
@@ -257,26 +268,35 @@ static uint64_t create(struct eval *task, const struct eval *command,
     *cursor = (struct cursor){.id = id,
                               .owner = owner,
                               .database = command->selected,
+                              .protocol = (uint8_t)command->protocol,
                               .options = *options,
                               .used_ms = core->now_ms,
                               .term = task->shard->term,
                               .bytes = *bytes,
-                              .unread = unread};
+                              .unread = unread,
+                              .command = kept};
     *bytes = (struct buf){0};
     list_append(&cursors_of(core)->all, &cursor->link);
     return id;
 }
 
 void search_cursor_open(struct eval *task, const struct eval *command,
-                        const struct search_cursor_options *options, struct slice reply,
-                        struct buf *out)
+                        const struct search_cursor_options *options,
+                        struct search_cursor_result result, struct buf *out)
 {
-    struct result result = result_of(reply, (uint8_t)command->protocol);
-    struct search_cursor_options chosen = {.batch_count = DEFAULT_BATCH_COUNT,
-                                           .idle_ms = IDLE_MS_MAX};
-    update_options(&chosen, options);
-    put_batch(task->shard, &result, chosen.batch_count, out);
-    resp_put_int(out, result.rows.size > 0 ? (int64_t)create(task, command, &chosen, result) : 0);
+    const struct search_cursor_options chosen = with_defaults(options);
+    const bool keeps_keys = result.keys.count > 0;
+    const struct batch_rows batch = take_rows(&result.rows, chosen.batch_count,
+                                              keeps_keys ? search_batch_size(task->shard)
+                                                         : SEARCH_BATCH_SIZE);
+    put_batch(task->shard, result.total, batch, command->protocol, out);
+    if (keeps_keys) {
+        result.rows.size = 0;
+        result.keys.next = (struct pair_position){0};
+        (void)pair_list_advance(result.keys.list, &result.keys.next, batch.count,
+                                UINT64_MAX); /* Only moves. */
+    }
+    resp_put_int(out, is_exhausted(&result) ? 0 : (int64_t)create(task, command, &chosen, result));
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -296,26 +316,72 @@ static bool may_have_lost_batch(const struct eval *eval, const struct cursor *cu
     return eval->core->sharding->map == NULL && cursor->term != eval->shard->term;
 }
 
-void search_cursor_read(struct eval *eval, uint64_t id, const struct search_cursor_options *options)
+/* May destroy @cursor. */
+static void reply(struct eval *eval, struct cursor *cursor, struct batch_rows batch)
+{
+    const bool is_last = is_exhausted(&cursor->unread);
+    put_batch(eval->shard, cursor->unread.total, batch, cursor->protocol, eval->out);
+    resp_put_int(eval->out, is_last ? 0 : (int64_t)cursor->id);
+    cursor->is_loading = false;
+    if (is_last) destroy(cursor);
+}
+
+bool search_cursor_read(struct eval *eval, uint64_t id, const struct search_cursor_options *options)
 {
     struct cursor *cursor = find_own(eval, id);
     if (cursor == NULL || may_have_lost_batch(eval, cursor)) {
         if (cursor != NULL) destroy(cursor);
         eval_error(eval, SEARCH_CURSOR_LOST_TEXT);
-        return;
+        return true;
     }
-    if (cursor->unread.protocol != eval->protocol) {
+    if (cursor->protocol != eval->protocol) {
         eval_errorf(eval, "ERR the cursor has RESP%u rows: select that protocol with HELLO",
-                    cursor->unread.protocol);
-        return;
+                    cursor->protocol);
+        return true;
     }
 
     update_options(&cursor->options, options);
     cursor->used_ms = eval->core->now_ms;
-    put_batch(eval->shard, &cursor->unread, cursor->options.batch_count, eval->out);
-    const bool is_exhausted = cursor->unread.rows.size == 0;
-    resp_put_int(eval->out, is_exhausted ? 0 : (int64_t)id);
-    if (is_exhausted) destroy(cursor);
+    cursor->is_loading = cursor->unread.keys.count > 0;
+    if (cursor->is_loading) return false;
+    reply(eval, cursor,
+          take_rows(&cursor->unread.rows, cursor->options.batch_count, SEARCH_BATCH_SIZE));
+    return true;
+}
+
+static struct cursor *find_loading(const struct eval *eval, uint64_t id)
+{
+    struct cursor *cursor = find(eval->core, id);
+    CHECK(cursor != NULL);
+    CHECK(cursor->is_loading);
+    return cursor;
+}
+
+struct search_cursor_command search_cursor_put_plan(const struct eval *eval, uint64_t id,
+                                                    uint32_t shard_count, struct buf *out)
+{
+    const struct cursor *cursor = find_loading(eval, id);
+    buf_sized(out, cursor->unread.definition);
+    search_batch_put_request(eval->shard, &cursor->unread.keys, cursor->options.batch_count,
+                             shard_count, cursor->protocol, out);
+    return cursor->command;
+}
+
+bool search_cursor_put_batch(struct eval *eval, uint64_t id, const struct slice *replies,
+                             uint32_t count)
+{
+    struct cursor *cursor = find_loading(eval, id);
+    struct search_batch_keys *keys = &cursor->unread.keys;
+    const uint64_t first_number = keys->next.number;
+    struct buf rows = {0};
+    struct batch_rows batch = {.count = search_batch_take(eval->shard, keys,
+                                                          cursor->options.batch_count, replies,
+                                                          count, &rows)};
+    const bool has_advanced = keys->next.number > first_number;
+    batch.bytes = buf_slice(&rows);
+    if (has_advanced) reply(eval, cursor, batch);
+    buf_close(&rows);
+    return has_advanced;
 }
 
 void search_cursor_delete(struct eval *eval, uint64_t id)
@@ -334,7 +400,8 @@ void search_cursor_tick(struct core *core)
     if (core->cursors == NULL) return;
     EACH_CURSOR(cursor, core)
     {
-        if (core->now_ms - cursor->used_ms >= cursor->options.idle_ms) destroy(cursor);
+        const uint64_t idle_ms = cursor->is_loading ? IDLE_MS_MAX : cursor->options.idle_ms;
+        if (core->now_ms - cursor->used_ms >= idle_ms) destroy(cursor);
     }
 }
 

@@ -77,17 +77,34 @@ static struct aggregate_table run_pipeline(const struct search_rows *rows)
     return table;
 }
 
-static void reply_aggregate(const struct search_rows *rows, struct buf *out, int protocol)
+void search_reply_put_begin(uint64_t total, uint64_t count, struct buf *out, int protocol)
 {
-    const struct aggregate *aggregate = rows->request->aggregate;
+    put_begin(total, count, 1, out, protocol);
+}
+
+void search_reply_put_row(const struct search_rows *rows, const struct aggregate_row *row,
+                          struct buf *out, int protocol)
+{
+    task_work(rows->eval, 1);
+    put_row_begin(1, out, protocol);
+    put_name(out, "extra_attributes", protocol);
+    aggregate_put_row(rows->eval, rows->request->aggregate, row, out, protocol);
+}
+
+static void reply_aggregate(const struct search_rows *rows, const struct eval *command,
+                            struct buf *out)
+{
+    const struct search_cursor_options *cursor = &rows->request->cursor;
     const struct aggregate_table table = run_pipeline(rows);
-    put_begin(table.total, table.count, 1, out, protocol);
-    for (uint64_t i = 0; i < table.count; i++) {
-        task_work(rows->eval, 1);
-        put_row_begin(1, out, protocol);
-        put_name(out, "extra_attributes", protocol);
-        aggregate_put_row(rows->eval, aggregate, &table.rows[i], out, protocol);
-    }
+    struct buf *all = cursor->is_requested ? task_buf(rows->eval) : out;
+    if (!cursor->is_requested)
+        search_reply_put_begin(table.total, table.count, out, command->protocol);
+    for (uint64_t i = 0; i < table.count; i++)
+        search_reply_put_row(rows, &table.rows[i], all, command->protocol);
+    if (!cursor->is_requested) return;
+
+    const struct search_cursor_result result = {.total = table.total, .rows = buf_slice(all)};
+    search_cursor_open(rows->eval, command, cursor, result, out);
 }
 
 static void put_sort_key(struct eval *eval, const struct cell *sort, struct buf *out)
@@ -164,14 +181,11 @@ static void reply_tagvals(const struct search_rows *rows, struct buf *out, int p
 void search_result_reply(const struct search_result *result, struct eval *command, struct buf *out)
 {
     const struct search_rows *rows = &result->rows;
-    const struct search_cursor_options *cursor = &rows->request->cursor;
-    struct buf *whole = cursor->is_requested ? task_buf(rows->eval) : out;
+    CHECK(result->keys == NULL);
     switch (rows->request->command) {
-    case SEARCH_FT_AGGREGATE: reply_aggregate(rows, whole, command->protocol); break;
-    case SEARCH_FT_HYBRID: reply_hybrid(result, whole, command->protocol); break;
-    case SEARCH_FT_TAGVALS: reply_tagvals(rows, whole, command->protocol); break;
-    default: reply_search(rows, whole, command->protocol); break;
+    case SEARCH_FT_AGGREGATE: reply_aggregate(rows, command, out); break;
+    case SEARCH_FT_HYBRID: reply_hybrid(result, out, command->protocol); break;
+    case SEARCH_FT_TAGVALS: reply_tagvals(rows, out, command->protocol); break;
+    default: reply_search(rows, out, command->protocol); break;
     }
-    if (cursor->is_requested)
-        search_cursor_open(rows->eval, command, cursor, buf_slice(whole), out);
 }

@@ -68,6 +68,7 @@ struct search_request {
     uint64_t offset, count;
     uint64_t timeout_ms; /* 0: none. */
     struct search_cursor_options cursor;
+    bool is_export;       /* See search_export_choose(). */
     bool has_legacy_rows; /* See search_request_use_legacy_rows(). */
 };
 

@@ -6,6 +6,7 @@
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
 #include "node/search/aggregate_groups.h"
+#include "node/search/search_keys.h"
 
 /* Sending the fields of as many rows as fit in one slice, most of them in vain, is cheaper than another round. */
 #define EAGER_ROW_UNITS 64u
@@ -28,6 +29,9 @@ void search_result_open(struct search_result *result, struct search *search)
     const struct search_hybrid *hybrid = search->request.hybrid;
     *result = (struct search_result){.search = search};
     search_rows_open(&result->rows, search->eval, &search->request);
+    if (search->request.is_export) result->keys = search_keys_create(search);
+    /* The heap of rows lets KNN skip the matches that are too far away. */
+    if (search->request.query.vector == NULL) result->rows.keys = result->keys;
     if (hybrid == NULL) return;
     result->opened_ns = clock_ns(search);
     search_rows_open(&result->text, search->eval, &hybrid->text);
@@ -39,11 +43,11 @@ void search_result_select(struct search_result *result, const uint64_t *statisti
     struct search *search = result->search;
     if (search->request.hybrid == NULL) {
         search_select(search, statistics, &result->rows);
+        for (uint64_t i = 0; result->keys != NULL && i < result->rows.count; i++)
+            search_keys_add(result->keys, &result->rows.rows[i]);
         return;
     }
     search_select(search, statistics, &result->text);
-    /* The snapshot remains, so the index is read at the same revision again. */
-    if (search->index == NULL) search_acquire(search);
     search_select(search, NULL, &result->nearest);
 }
 
@@ -76,6 +80,10 @@ static bool encode_rows(struct search *search, struct search_rows *rows, struct 
 bool search_result_encode(struct search_result *result, struct buf *out)
 {
     struct search *search = result->search;
+    if (result->keys != NULL) {
+        search_keys_encode(result->keys, out);
+        return false;
+    }
     if (result->rows.groups != NULL) {
         aggregate_groups_encode(result->rows.groups, out);
         return true;
@@ -102,7 +110,11 @@ static bool merge(struct search_result *result, uint64_t shard, struct slice byt
 
 void search_result_merge(struct search_result *result, uint64_t shard, struct slice bytes)
 {
-    if (!merge(result, shard, bytes)) task_fail(result->search->eval, SEARCH_ROWS_MALFORMED_TEXT);
+    if (result->keys != NULL) {
+        search_keys_merge(result->keys, bytes);
+    } else if (!merge(result, shard, bytes)) {
+        task_fail(result->search->eval, SEARCH_ROWS_MALFORMED_TEXT);
+    }
 }
 
 /* ---- fusion ---------------------------------------------------------------------------------- */

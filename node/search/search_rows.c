@@ -4,6 +4,7 @@
 
 #include "node/search/aggregate_groups.h"
 #include "node/search/cell_codec.h"
+#include "node/search/search_keys.h"
 
 /* ---- order ----------------------------------------------------------------------------------- */
 
@@ -54,6 +55,11 @@ void search_rows_offer(struct search_rows *rows, const struct search_row *row)
 {
     struct reusable memory = {0};
     uint64_t at = 0;
+    if (rows->keys != NULL) {
+        search_keys_add(rows->keys, row);
+        return;
+    }
+
     rows->total++;
     if (rows->count < rows->capacity) {
         (void)buf_extend(rows->buf, sizeof *row);

@@ -45,6 +45,7 @@ struct search_rows {
     struct cell *cells; /* Of the current match. */
     struct buf *scratch;
     struct aggregate_groups *groups; /* These replace the rows, unless they are NULL. */
+    struct search_keys *keys;        /* Likewise (search_keys.h). */
 };
 
 void search_rows_open(struct search_rows *rows, struct eval *eval,

@@ -3,15 +3,25 @@
  * The first line is the command without its index, with spaces between the arguments. Its reply must be the same
  * whether or not the result is encoded and merged. The remaining bytes are XORed onto each message in turn. */
 #include "node/commands/command.h"
+#include "node/search/search_export.h"
 #include "node/search/search_page.h"
-#include "node/search/search_result.h"
 #include "tests/node/core_fixture.h"
 
 #define ARGS_MAX 96u
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum message { NO_MESSAGE, RESULT, LEGACY_RESULT, REQUEST, FIELDS, MESSAGES };
+enum message {
+    NO_MESSAGE,
+    RESULT,
+    LEGACY_RESULT,
+    REQUEST,
+    FIELDS,
+    KEYS,
+    BATCH_REQUEST,
+    BATCH,
+    MESSAGES
+};
 
 static enum message corrupted;
 static struct slice noise;
@@ -52,6 +62,29 @@ static void reply_as_split(struct search *search, struct buf *out)
     search_result_reply(&merged, eval, out);
 }
 
+/* With a cursor that is exhausted at once, the batch is the same as the reply without one. */
+static void reply_as_export(struct search *search, struct buf *out)
+{
+    struct eval *eval = search->eval;
+    struct buf *bytes = task_buf(eval);
+    struct search_result part;
+    struct search_result merged;
+    search_result_open(&part, search);
+    search_result_select(&part, NULL);
+    (void)search_result_encode(&part, bytes); /* An export has no fields. */
+    search_result_open(&merged, search);
+    search_result_merge(&merged, 1, transmit(eval, KEYS, bytes));
+
+    const struct search_export export = {.result = &merged, .state = task_buf(eval)};
+    for (search_export_begin(&export); search_export_needs_rows(&export);) {
+        search_export_put_request(&export, 1, eval->protocol, bytes);
+        search_export_load(search, transmit(eval, BATCH_REQUEST, bytes), bytes);
+        const struct slice reply = transmit(eval, BATCH, bytes);
+        search_export_receive(&export, &reply, 1);
+    }
+    search_export_reply(&export, eval, out);
+}
+
 static void run(struct eval *eval)
 {
     struct search search;
@@ -62,10 +95,25 @@ static void run(struct eval *eval)
     if (corrupted == LEGACY_RESULT && search.request.command <= SEARCH_FT_AGGREGATE)
         search_request_use_legacy_rows(&search.request, true);
     search_acquire(&search);
-    reply_as_split(&search, split);
-    if (corrupted != NO_MESSAGE) return;
-    eval->command->function(eval);
-    CHECK(slice_equal(buf_slice(eval->out), buf_slice(split)));
+    if (corrupted < KEYS) reply_as_split(&search, split);
+    if (corrupted == NO_MESSAGE) {
+        eval->command->function(eval);
+        CHECK(slice_equal(buf_slice(eval->out), buf_slice(split)));
+    }
+    if (search.request.command != SEARCH_FT_AGGREGATE ||
+        (corrupted != NO_MESSAGE && corrupted < KEYS))
+        return;
+
+    search.request.cursor = (struct search_cursor_options){.is_requested = true,
+                                                           .batch_count = INT64_MAX};
+    search_export_choose(&search.request);
+    if (!search.request.is_export) return;
+    struct buf *batch = task_buf(eval);
+    reply_as_export(&search, batch);
+    if (corrupted == NO_MESSAGE)
+        CHECK(slice_equal(
+            slice_of(batch->data + strlen("*2\r\n"), batch->size - strlen("*2\r\n:0\r\n")),
+            buf_slice(split)));
 }
 
 static void open_node(struct fixture *node)

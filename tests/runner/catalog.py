@@ -99,14 +99,15 @@ RELEASES = {"upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3
             "plans": "release-0.4", "import_search": "release-0.4", "standby_status": "release-0.4",
             "search_rules": "release-0.5",
             "stream_retries": "release-0.4", "upgrade_0_5": "release-0.5", "upgrade_expiry": "release-0.5",
-            "operations": "release-0.5", "abandon_0_5": "release-0.5", "redis_upgrade": "release-0.5", "kvctl_commands": "release-0.5"}
+            "operations": "release-0.5", "abandon_0_5": "release-0.5", "redis_upgrade": "release-0.5", "kvctl_commands": "release-0.5",
+            "search_exports": "release-0.5"}
 
 # The programs of tests/cluster/ that also run with another build. Most of kvctl's backup and export code runs only in
 # tests with real processes, and shards have their own threads only there.
 UNDER_ASAN = ("archive.*|authorization|blocks|corrupt_collections|cross_shard.*|export|handoff|import_backup|lease"
               "|long_names|migration|restore|router|s3|shard_backup|shard_global|shard_identity|split_ranges|standby"
               "|resync|retention|undo|undo_conflicts|undo_history|undo_repeat|bitmaps|string_.*|stored_results|validated_reads|snapshot_reads")
-SEARCH_UNDER_ASAN = "search|search_rules|search_aggregate|search_cursors|import_search|copy_.*"
+SEARCH_UNDER_ASAN = "search|search_rules|search_aggregate|search_cursors|search_exports|slow_searches|index_admission|import_search|copy_.*"
 SERVER_UNDER_ASAN = ("encryption|encryption_guards|redis_server|one_server|stream_retries|stream_copy|import_file"
                      "|booted_copy|moved_or_copied|data_layout|plan_limits|rollback|wait_events|caching|crashes|health"
                      "|redis_files|redis_users|redis_parameters|sync|bloom|compact_encodings")

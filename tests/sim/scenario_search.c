@@ -1,4 +1,7 @@
 /* scenario_search.c - searches of a split database without locks (docs/internals/validated-reads.md). */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "node/runtime/sharding.h"
 #include "node/search/indexer.h"
 #include "node/sharding/router/router_inner.h"
@@ -216,6 +219,77 @@ TEST(search, a_late_page_is_fetched_from_its_cut_while_its_keys_change)
     EXPECT_TEXT(receive(reader), PAGE_WITH("0"));
     EXPECT_EQ(router_stats(sim)->conflict_count, 2);
     end_without_locks(sim);
+}
+
+#define CURSOR "FT.AGGREGATE i * LOAD 1 f WITHCURSOR"
+#define CURSOR_WITH(value) "*2\r\n*3\r\n:2\r\n" TWO(f, value) TWO(f, value) ":0\r\n"
+
+TEST(search, the_fixed_rows_of_a_cursor_are_of_one_instant)
+{
+    struct sim *sim = begin_with_index(17);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    struct sim_session *writer = scenario_connect(sim, 1);
+    run(writer, "HSET d{c} f 0");
+    run(writer, "HSET d{p} f 0");
+    sim_session_send(reader, CURSOR);
+    delay_next_round(sim);
+    delay_next_round(sim); /* The other shards have loaded their rows. */
+    run(writer, "HSET d{c} f 1");
+    run(writer, "HSET d{p} f 1");
+    EXPECT_TEXT(receive(reader), CURSOR_WITH(1));
+    EXPECT_EQ(router_stats(sim)->conflict_count, 1);
+    end_without_locks(sim);
+}
+
+#define EXPORT_COUNT 120u
+#define EIGHT_TIMES "\"format('%s%s%s%s%s%s%s%s',@t,@t,@t,@t,@t,@t,@t,@t)\" AS t"
+
+/* The rows are too large for the cursor when it is opened, and small when they are read. Returns its id. */
+static unsigned long long open_export(struct sim *sim, struct sim_session *client)
+{
+    char line[256];
+    struct config *config = &sim_core(sim, 0, 0)->config;
+    const uint64_t memory_size = config->memory_size;
+    for (uint32_t i = 0; i < EXPORT_COUNT; i++) {
+        (void)snprintf(line, sizeof line, "HSET d%03u n %u t %s", i, i,
+                       i == 0 ? "x" : "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
+        run(client, line);
+    }
+    config->memory_size = 64 * MIB;
+    const char *reply = scenario_call(client, "FT.AGGREGATE i * LOAD 2 n t APPLY " EIGHT_TIMES
+                                              " APPLY " EIGHT_TIMES " APPLY " EIGHT_TIMES
+                                              " APPLY " EIGHT_TIMES
+                                              " APPLY substr(@t,4096,-1) AS t WITHCURSOR COUNT 1");
+    config->memory_size = memory_size;
+    EXPECT_TRUE(starts_with(reply, "*2\r\n*2\r\n:120\r\n"));
+    const unsigned long long id = strtoull(strrchr(reply, ':') + 1, NULL, 10);
+    for (uint32_t i = 0; i < EXPORT_COUNT; i++) {
+        (void)snprintf(line, sizeof line, "HSET d%03u t x", i);
+        run(client, line);
+    }
+    return id;
+}
+
+TEST(search, an_export_skips_no_key_while_slots_move_and_a_leader_stalls)
+{
+    struct sim *sim = begin_with_index(18);
+    struct sim_session *client = scenario_connect(sim, 0);
+    const unsigned long long id = open_export(sim, client);
+    uint64_t operation = scenario_shard_submit(sim, "MERGE 0 2");
+    for (uint32_t i = 1; i < EXPORT_COUNT; i++) {
+        char row[64];
+        if (i == EXPORT_COUNT / 2) {
+            scenario_shard_wait(sim, operation);
+            operation = scenario_shard_submit(sim, "SPLIT 0");
+        }
+        if (i == EXPORT_COUNT - 5) sim_freeze(sim, sim_shard_leader(sim, PARTICIPANT)->id, 2000);
+        sim_session_send(client, "FT.CURSOR READ i %llu", id);
+        (void)snprintf(row, sizeof row, "\r\n%u\r\n$1\r\nt\r\n$0\r\n", i);
+        const char *reply = receive(client);
+        if (strstr(reply, row) == NULL) EXPECT_TEXT(reply, row);
+    }
+    scenario_shard_wait(sim, operation);
+    scenario_end(sim);
 }
 
 TEST(search, a_change_that_only_the_vector_subquery_sees_is_a_conflict)

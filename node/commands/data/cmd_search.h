@@ -17,14 +17,16 @@
 #define SEARCH_SHARD_COMMAND_AT 5u
 
 enum cmd_search_step {
-    /* Waits until the index is built, and returns the byte CMD_SEARCH_SELECT to announce that step. Release 0.4
-     * returns an empty string, also for any step that it lacks. */
+    /* Gets search.field_count as a u32 instead of statistics. Waits until the index has those fields, and returns the
+     * byte CMD_SEARCH_SELECT to announce that step. Release 0.4 returns an empty string, also for any step that it
+     * lacks. Release 0.6 may add SEARCH_EXPORT_STEP_FLAG. */
     CMD_SEARCH_AWAIT = 'a',
     CMD_SEARCH_COUNT = 'c', /* Returns the statistics for scores. */
     CMD_SEARCH_LEGACY_SELECT =
         's',                 /* Returns rows as release 0.4 does, which lacks the next two steps. */
     CMD_SEARCH_SELECT = 'r', /* Returns a result (node/search/search_result.h). */
-    CMD_SEARCH_FETCH = 'f',  /* Gets a request (node/search/search_page.h) instead of statistics. */
+    CMD_SEARCH_FETCH =
+        'f', /* Gets a request (search_page.h or search_batch.h) instead of statistics. */
     CMD_SEARCH_INFO = 'i',
 };
 

@@ -33,9 +33,8 @@ void routed_put_message(struct slice message, struct buf *out)
     resp_put_command(out, args, 2);
 }
 
-void routed_put_state(const struct session *client, struct buf *out)
+void routed_put_login_state(const struct session *client, struct buf *out)
 {
-    const struct tracker *tracker = tracking_of(client);
     const char *user = login_name(client);
     buf_u8(out, ROUTED_STATE);
     buf_u8(out, client->protocol);
@@ -49,6 +48,12 @@ void routed_put_state(const struct session *client, struct buf *out)
     buf_u64(out, hash64_seeded(user, strlen(user), client->login->way));
     buf_sized(out, slice_text(client->name != NULL ? client->name : ""));
     buf_sized(out, slice_text(client->trace != NULL ? client->trace : ""));
+}
+
+void routed_put_state(const struct session *client, struct buf *out)
+{
+    const struct tracker *tracker = tracking_of(client);
+    routed_put_login_state(client, out);
     if (tracker == NULL) return;
     buf_u8(out, (uint8_t)tracker->flags);
     LIST_EACH(const struct tracking_prefix, prefix, &tracker->prefixes, of_tracker)

@@ -47,6 +47,8 @@ enum routed_reason { ROUTED_WRONG_SHARD, ROUTED_STOPPING, ROUTED_CANCELLED };
 void routed_put_message(struct slice message, struct buf *out);
 /* Appends the ROUTED_STATE message for @client. */
 void routed_put_state(const struct session *client, struct buf *out);
+/* The same without its tracking, so that the session sends no invalidations. */
+void routed_put_login_state(const struct session *client, struct buf *out);
 void routed_put_gather(struct slice slots, const struct call *call, struct buf *out);
 
 /* ---- the shard -------------------------------------------------------------------------------- */

@@ -5,8 +5,8 @@
 #include "node/engine/shard.h"
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/sharding.h"
+#include "node/search/search_export.h"
 #include "node/search/search_page.h"
-#include "node/search/search_result.h"
 #include "node/sharding/router/router_split.h"
 #include "node/sharding/router/router_timer.h"
 #include "node/transactions/validation/validated_search.h"
@@ -31,17 +31,20 @@ enum stage {
     STAGE_DECLINED
 };
 
-/* A merged page that lacks fields (node/search/search_page.h). */
+/* A merged page that lacks fields (node/search/search_page.h), or an export that needs rows (search_export.h). */
 struct pending_page {
     uint64_t shards; /* That have those fields. */
     bool is_requested;
-    struct buf rows;
+    bool is_received; /* The export has the replies of the last round. */
+    bool is_due;      /* The merge has prepared another round. */
+    struct buf rows;  /* Or the state of the export. */
     struct buf plans; /* For each of the shards, the sized plan with its request. */
 };
 
 struct router_search {
     enum stage stage;
     uint32_t conflict_count, shortage_count;
+    bool is_legacy; /* This attempt has the steps of release 0.5: without times and exports. */
     struct buf plan;
     struct pending_page page;
     struct buf error; /* The reply, unless it is empty. */
@@ -155,7 +158,9 @@ static void send_to(struct router_client *client, const struct call *call,
                     enum validated_search_step step, uint64_t shards, struct slice plan)
 {
     struct buf args = {0};
-    router_timer_put_step(&client->search->timer, client, step, &args);
+    struct router_search *search = client->search;
+    const uint8_t byte = (uint8_t)(step | (search->is_legacy ? 0 : SEARCH_EXPORT_STEP_FLAG));
+    router_timer_put_step(&search->timer, client, byte, !search->is_legacy, &args);
     resp_put_bulk(&args, plan);
     for (uint32_t i = 0; i < call->count; i++) resp_put_bulk(&args, call->args[i]);
     ROUTER_EACH(shard, shards)
@@ -179,6 +184,7 @@ static void request_fields(struct router_client *client, const struct call *call
     ROUTER_EACH(shard, search->page.shards)
         send_to(client, call, step, ROUTER_BIT(shard), reader_sized(&plans));
     search->page.is_requested = true;
+    search->page.is_received = search->page.is_due = false;
     search->stage = STAGE_FETCH;
 }
 
@@ -189,6 +195,8 @@ static void request_plans(struct router_client *client, const struct call *call)
     restart->shards = client->router->shards_of[client->session->database];
     if (restart->attempt_count++ == 0) restart->promoted_ms = client->router->core->now_ms;
 
+    /* All nodes are members of shard 0. */
+    client->search->is_legacy = !search_export_is_supported(client->router->core->shard);
     (void)router_round_begin(client, restart->shards); /* It is client.round. */
     send_step(client, call,
               uses_cut(client->search) ? VALIDATED_SEARCH_PLAN_CUT : VALIDATED_SEARCH_PLAN);
@@ -278,6 +286,12 @@ static bool lacks_memory(const struct router_client *client)
     return size > MEMORY_SMALL_SIZE && !memory_is_available(client->router->core->shard, size);
 }
 
+/* A member that has returned to release 0.5 during the attempt rejects its steps. */
+static bool has_met_rollback(const struct router_client *client)
+{
+    return !client->search->is_legacy && !search_export_is_supported(client->router->core->shard);
+}
+
 static bool poll_round(struct router_client *client, const struct call *call)
 {
     struct router_search *search = client->search;
@@ -292,9 +306,9 @@ static bool poll_round(struct router_client *client, const struct call *call)
                                    : slice_text("");
     if (round->declined != 0 || is_out_of_memory(error) || lacks_memory(client)) {
         retry_after_shortage(client);
-    } else if (error.size > 0) {
+    } else if (error.size > 0 && !has_met_rollback(client)) {
         buf_append(&search->error, error.data, error.size);
-    } else if (round->lost != 0) {
+    } else if (error.size > 0 || round->lost != 0) {
         postpone(client);
     } else if (round->pending != 0 &&
                (round->changed == 0 || !router_backoff_is_over(client, &search->drain))) {
@@ -341,48 +355,94 @@ static void save_page(const struct search_result *result, uint64_t shards,
     page->shards = shards;
 }
 
-/* Adds the replies of the last round to @result, and returns the time that the shards took. */
-static uint64_t read_replies(const struct router_client *client, struct search_result *result)
+/* Returns the reply of @shard in the last round, and adds the time that it took to @total_ns. */
+static struct slice reply_of(struct eval *eval, uint64_t shard, uint64_t *total_ns)
 {
-    const struct pending_page *page = &client->search->page;
-    uint64_t total_ns = 0;
-    if (page->is_requested) search_page_restore(&result->rows, buf_slice(&page->rows));
-    ROUTER_EACH(shard, page->is_requested ? page->shards : client->round->shards) {
-        struct slice bytes;
-        uint64_t work_ns = 0;
-        if (!validated_search_decode(client->round->parts[shard].body, &work_ns, &bytes))
-            task_fail(result->search->eval, SEARCH_ROWS_MALFORMED_TEXT);
-        if (page->is_requested) {
-            search_page_fill(&result->rows, shard, bytes);
-        } else {
-            search_result_merge(result, shard, bytes);
-        }
-        total_ns += work_ns;
+    struct slice bytes;
+    uint64_t work_ns = 0;
+    if (!validated_search_decode(client_of(eval->session)->round->parts[shard].body, &work_ns,
+                                 &bytes))
+        task_fail(eval, SEARCH_ROWS_MALFORMED_TEXT);
+    *total_ns += work_ns;
+    return bytes;
+}
+
+/* These two reply, or else return true once they have prepared another round. */
+static bool continue_page(struct search_result *result, struct pending_page *page,
+                          uint64_t *work_ns)
+{
+    struct eval *eval = result->search->eval;
+    if (page->is_requested) {
+        search_page_restore(&result->rows, buf_slice(&page->rows));
+        ROUTER_EACH(shard, page->shards)
+            search_page_fill(&result->rows, shard, reply_of(eval, shard, work_ns));
+    } else {
+        search_result_finish(result);
     }
-    if (!page->is_requested) search_result_finish(result);
-    return total_ns;
+
+    const uint64_t missing = search_page_missing(&result->rows);
+    if (missing == 0) {
+        search_result_reply(result, eval, eval->out);
+    } else {
+        save_page(result, missing, page);
+    }
+    return missing != 0;
+}
+
+static bool continue_export(const struct search_result *result, struct pending_page *page,
+                            uint64_t *work_ns)
+{
+    struct eval *eval = result->search->eval;
+    const struct search_export export = {.result = result, .state = &page->rows};
+    const uint64_t shards = client_of(eval->session)->round->shards;
+    if (!page->is_requested) search_export_begin(&export);
+    /* The task may have run before. */
+    if (page->is_requested && !page->is_received) {
+        struct slice replies[SHARDS_MAX];
+        uint32_t count = 0;
+        ROUTER_EACH(shard, shards) replies[count++] = reply_of(eval, shard, work_ns);
+        search_export_receive(&export, replies, count);
+        page->is_received = true;
+    }
+    if (!search_export_needs_rows(&export)) {
+        search_export_reply(&export, eval, eval->out);
+        return false;
+    }
+
+    struct buf *request = task_buf(eval);
+    struct buf *plan = task_buf(eval);
+    search_export_put_request(&export, (uint32_t)__builtin_popcountll(shards), eval->protocol,
+                              request);
+    validated_search_begin_plan(result->search, plan);
+    buf_append(plan, request->data, request->size);
+    page->plans.size = 0;
+    page->shards = shards;
+    for (int left = __builtin_popcountll(shards); left > 0; left--)
+        buf_sized(&page->plans, buf_slice(plan));
+    return true;
 }
 
 static void merge_rows(struct eval *eval)
 {
     const struct router_client *client = client_of(eval->session);
+    struct pending_page *page = &client->search->page;
     struct search search;
     struct search_result result;
+    uint64_t work_ns = 0;
+    page->is_due = false;
     search_init(&search, eval);
     validated_search_adopt_plan(&search, buf_slice(&client->search->plan));
     if (!search_parse(&search, eval->args, eval->count)) task_fail(eval, search.error);
+    if (!client->search->is_legacy) search_export_choose(&search.request);
 
     search_start_timer(&search);
     search_result_open(&result, &search);
     result.earlier_ms = eval->core->now_ms - eval->session->head.task.restart->promoted_ms;
-    const uint64_t work_ns = read_replies(client, &result);
-    const uint64_t missing = search_page_missing(&result.rows);
-    if (missing == 0) {
-        search_result_reply(&result, eval, eval->out);
-    } else {
-        save_page(&result, missing, &client->search->page);
-        eval_ok(eval); /* The client does not get this. */
-    }
+    ROUTER_EACH(shard, page->is_requested ? 0 : client->round->shards)
+        search_result_merge(&result, shard, reply_of(eval, shard, &work_ns));
+    page->is_due = search.request.is_export ? continue_export(&result, page, &work_ns)
+                                            : continue_page(&result, page, &work_ns);
+    if (page->is_due) eval_ok(eval); /* The client does not get this. */
     eval->session->work_ns += work_ns;
 }
 
@@ -400,7 +460,7 @@ static bool merge(struct router_client *client, const struct call *call)
     const struct pending_page *page = &client->search->page;
     const bool is_short = eval.waits || is_out_of_memory(slice_of(eval.out->data + begin,
                                                                   eval.out->size - begin));
-    if (!is_short && (page->shards == 0 || page->is_requested)) {
+    if (!is_short && !page->is_due) {
         if (!uses_cut(client->search)) router_round_count(client, true);
         return true;
     }

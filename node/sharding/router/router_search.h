@@ -2,7 +2,8 @@
  *
  * One round collects fresh floors and the statistics for scores, and a second one the rows. After repeated conflicts,
  * the second round reads the snapshots of a cut instead. The command stays at the head of the client's input, and
- * merges the rows as a task. If the page then lacks fields, a third round fetches them with the same floors. */
+ * merges the rows as a task. If the page then lacks fields, a third round fetches them with the same floors. An
+ * export (node/search/search_export.h) repeats that round until it has enough rows. */
 #ifndef KV_SHARDING_ROUTER_ROUTER_SEARCH_H
 #define KV_SHARDING_ROUTER_ROUTER_SEARCH_H
 

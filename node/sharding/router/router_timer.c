@@ -4,21 +4,15 @@
 #include "node/engine/shard.h"
 #include "node/sharding/router/router_inner.h"
 
-/* All nodes are members of shard 0. */
-static bool is_supported(const struct shard *shard)
-{
-    return peers_level(shard->peers, shard->version.assumed, 0) >= WIRE_LEVEL_FINALIZE;
-}
-
 void router_timer_put_step(struct router_timer *timer, const struct router_client *client,
-                           enum validated_search_step step, struct buf *args)
+                           uint8_t step, bool has_time, struct buf *args)
 {
     const struct core *core = client->router->core;
-    uint8_t bytes[1 + sizeof(uint64_t)] = {(uint8_t)step};
+    uint8_t bytes[1 + sizeof(uint64_t)] = {step};
     timer->sent_ms = core->now_ms;
     timer->excluded_ms = client->session->head.task.restart->excluded_ms;
     put_u64(bytes + 1, task_timer_age_ms(client->session, core->now_ms));
-    resp_put_bulk(args, slice_of(bytes, is_supported(core->shard) ? sizeof bytes : 1));
+    resp_put_bulk(args, slice_of(bytes, has_time ? sizeof bytes : 1));
 }
 
 void router_timer_follow(struct router_timer *timer, const struct router_client *client)

@@ -19,7 +19,7 @@ struct router_timer {
 
 /* Begins a round, and appends the argument for its @step to @args. */
 void router_timer_put_step(struct router_timer *timer, const struct router_client *client,
-                           enum validated_search_step step, struct buf *args);
+                           uint8_t step, bool has_time, struct buf *args);
 /* Call after each router_round_poll(). */
 void router_timer_follow(struct router_timer *timer, const struct router_client *client);
 /* Call before the search waits. If false, the client is served again by its deadline. */

@@ -8,9 +8,9 @@
 #include "node/commands/data/cmd_search.h"
 #include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
+#include "node/search/search_export.h"
 #include "node/search/search_open.h"
 #include "node/search/search_page.h"
-#include "node/search/search_result.h"
 #include "node/session/user.h"
 #include "node/transactions/cmd_search_drop.h"
 #include "node/transactions/planner/planner_inner.h"
@@ -27,7 +27,8 @@ static void send_step(struct planner *planner, const struct search *search, uint
 {
     const struct session *session = planner->job->session;
     const bool is_query = cmd_search_has_query((uint8_t)step);
-    const uint8_t step_byte = (uint8_t)step;
+    const uint8_t step_byte = (uint8_t)(step |
+                                        (search->request.is_export ? SEARCH_EXPORT_STEP_FLAG : 0));
     struct buf *header = task_buf(planner->job);
     buf_u64(header, hash64(search->definition.data, search->definition.size));
     if (is_query) search_rules_encode(search->rules, header);
@@ -65,7 +66,9 @@ static bool ask_all(struct planner *planner, const struct search *search, enum c
 {
     const uint64_t shards = possible_owners(planner);
     struct slice result;
-    send_step(planner, search, shards, step, slice_text(""));
+    uint8_t field_count[sizeof(uint32_t)];
+    put_u32(field_count, search->field_count);
+    send_step(planner, search, shards, step, slice_of(field_count, sizeof field_count));
     TWOPC_EACH(shard, shards) {
         if (!take_result(planner, shard, &result)) return false;
         buf_append(&planner->data, result.data, result.size);
@@ -75,12 +78,22 @@ static bool ask_all(struct planner *planner, const struct search *search, enum c
     return true;
 }
 
+/* What the leaders of all shards support. */
+struct abilities {
+    bool has_old_leader; /* One of them runs release 0.4. */
+    bool may_export;
+};
+
 /* Call before locking: writers must not wait for the build of an index. False after an error reply. */
-static bool await_build(struct planner *planner, const struct search *search, bool *has_old_leader)
+static bool await_build(struct planner *planner, const struct search *search,
+                        struct abilities *abilities)
 {
     const uint64_t shard_count = (uint64_t)__builtin_popcountll(possible_owners(planner));
     if (!ask_all(planner, search, CMD_SEARCH_AWAIT)) return false;
-    if (has_old_leader != NULL) *has_old_leader = planner->data.size < shard_count;
+    abilities->has_old_leader = planner->data.size < shard_count;
+    abilities->may_export = !abilities->has_old_leader;
+    for (uint64_t i = 0; i < planner->data.size; i++)
+        abilities->may_export &= planner->data.data[i] >= SEARCH_EXPORT_STEP_FLAG;
     planner->data.size = 0;
     return true;
 }
@@ -126,15 +139,35 @@ static bool select_page(struct planner *planner, struct search_result *result)
               statistics);
     TWOPC_EACH(shard, planner->shards) {
         if (!take_result(planner, shard, &bytes)) return false;
-        /* A node with release 0.4 has become the leader since await_build(). */
-        if (bytes.size == 0) operation_give_up(planner->job, shard);
+        /* A node of an earlier release has become the leader since await_build(), and lacks the step. */
+        if (bytes.size <= (uint64_t)search->request.is_export)
+            operation_give_up(planner->job, shard);
         search_result_merge(result, shard, bytes);
     }
-    search_result_finish(result);
     return true;
 }
 
-/* The shards still have their locks or snapshots. False after an error reply. */
+/* The shards still have their locks or snapshots during these two. False after an error reply. */
+static bool load_export(struct planner *planner, struct search_result *result, struct buf *out)
+{
+    const struct search_export export = {.result = result, .state = task_buf(planner->job)};
+    struct buf *request = task_buf(planner->job);
+    struct slice replies[SHARDS_MAX];
+    for (search_export_begin(&export); search_export_needs_rows(&export);) {
+        uint32_t count = 0;
+        coordinator_release(&planner->coordinator);
+        search_export_put_request(&export, (uint32_t)__builtin_popcountll(planner->shards),
+                                  planner->part->protocol, request);
+        send_step(planner, result->search, planner->shards, CMD_SEARCH_FETCH, buf_slice(request));
+        TWOPC_EACH(shard, planner->shards) {
+            if (!take_result(planner, shard, &replies[count++])) return false;
+        }
+        search_export_receive(&export, replies, count);
+    }
+    search_export_reply(&export, planner->part, out);
+    return true;
+}
+
 static bool fetch_fields(struct planner *planner, const struct search *search,
                          struct search_rows *rows)
 {
@@ -158,22 +191,30 @@ static bool fetch_fields(struct planner *planner, const struct search *search,
     return true;
 }
 
+static bool load_page(struct planner *planner, struct search_result *result, struct buf *out)
+{
+    search_result_finish(result);
+    if (!fetch_fields(planner, result->search, &result->rows)) return false;
+    search_result_reply(result, planner->part, out);
+    return true;
+}
+
 /* Appends the client's @reply. False after an error reply. */
 static bool execute(struct planner *planner, struct search *search, struct buf *reply)
 {
     struct search_result result;
-    bool has_old_leader = false;
+    struct abilities abilities;
     search_exclude_build(search);
-    const bool is_built = await_build(planner, search, &has_old_leader);
+    const bool is_built = await_build(planner, search, &abilities);
     search_start_timer(search);
-    if (!is_built || (has_old_leader && !use_legacy_rows(planner, &search->request))) return false;
+    if (!is_built) return false;
+    if (abilities.has_old_leader && !use_legacy_rows(planner, &search->request)) return false;
+    if (abilities.may_export) search_export_choose(&search->request);
 
     planner_lock_for_search(planner);
     search_result_open(&result, search);
-    if (!select_page(planner, &result) || !fetch_fields(planner, search, &result.rows))
-        return false;
-    search_result_reply(&result, planner->part, reply);
-    return true;
+    if (!select_page(planner, &result)) return false;
+    return (search->request.is_export ? load_export : load_page)(planner, &result, reply);
 }
 
 void planner_search(struct planner *planner)
@@ -221,7 +262,7 @@ void planner_search_drop(struct planner *planner)
         task_fail(planner->job, search.error);
     if (!slice_equal(schema_key_name(search.key), name))
         task_fail(planner->job, SEARCH_UNKNOWN_DROP_TEXT);
-    if (!await_build(planner, &search, NULL)) return;
+    if (!await_build(planner, &search, &(struct abilities){0})) return;
     planner_lock_database(planner);
     TWOPC_EACH(shard, planner->shards) {
         planner_add_text(planner, SEARCH_SHARD_DELETE);

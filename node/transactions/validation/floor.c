@@ -51,13 +51,19 @@ bool floor_decode_reply(struct slice bytes, struct floor_reply *reply)
            floor_decode(slice_of(header.data + 3, FLOOR_SIZE), &reply->floor);
 }
 
-void floor_begin_reply(struct eval *eval, enum floor_verdict verdict)
+struct floor floor_newest(const struct eval *eval)
 {
     const struct shard *shard = eval->shard;
     /* Only applied entries are known to be committed. */
-    const struct floor floor = {.cluster_id = eval->core->identity->cluster_id,
-                                .revision = store_newest_revision(shard->store),
-                                .stamp = store_moment(shard->store)};
+    return (struct floor){.cluster_id = eval->core->identity->cluster_id,
+                          .revision = store_newest_revision(shard->store),
+                          .stamp = store_moment(shard->store)};
+}
+
+void floor_begin_reply(struct eval *eval, enum floor_verdict verdict)
+{
+    const struct shard *shard = eval->shard;
+    const struct floor floor = floor_newest(eval);
     uint8_t header[HEADER_SIZE] = {(uint8_t)verdict};
     put_u16(header + 1, (uint16_t)ownership_slot_count(shard, eval->database));
     encode(&floor, header + 3);

@@ -44,6 +44,8 @@ void floor_put(const struct floor *floor, struct buf *out);
 /* These return false if @bytes are malformed. The body borrows from them. */
 bool floor_decode(struct slice bytes, struct floor *floor);
 bool floor_decode_reply(struct slice bytes, struct floor_reply *reply);
+/* The applied state of the shard of @eval. */
+struct floor floor_newest(const struct eval *eval);
 /* Begins the reply of @eval. The caller appends the body. */
 void floor_begin_reply(struct eval *eval, enum floor_verdict verdict);
 

@@ -8,8 +8,9 @@
 #include "node/engine/shard.h"
 #include "node/metrics/commandstats.h"
 #include "node/runtime/reply_scan.h"
+#include "node/search/search_export.h"
+#include "node/search/search_open.h"
 #include "node/search/search_page.h"
-#include "node/search/search_result.h"
 #include "node/transactions/validation/floor.h"
 
 #define COMMAND_AT 4u
@@ -114,8 +115,8 @@ static uint64_t statistics_size(const struct search *search)
     return request->needs_scores ? search_statistics_count(&request->query) * sizeof(uint64_t) : 0;
 }
 
-/* Consumes the header of @plan, unless that is NULL. False if there is no such index, or @plan is for another. */
-static bool open_search(struct search *search, struct eval *eval, struct reader *plan)
+/* Returns the place of the client's command, which the user may execute. */
+static uint32_t check_command(struct eval *eval)
 {
     char text[ACCESS_TEXT_SIZE];
     const struct slice *args = eval->args + COMMAND_AT;
@@ -125,14 +126,24 @@ static bool open_search(struct search *search, struct eval *eval, struct reader 
     const char *denial = access_check_part(eval->core, eval->session, eval->selected, args, count,
                                            "toplevel", NULL, text);
     if (denial != NULL) task_fail(eval, denial);
+    return catalog_index(command, NULL);
+}
 
+/* Consumes the header of @plan, unless that is NULL. False if there is no such index, or @plan is for another. */
+static bool open_search(struct search *search, struct eval *eval, struct reader *plan)
+{
+    const struct slice *args = eval->args + COMMAND_AT;
+    const uint32_t count = eval->count - COMMAND_AT;
+    const uint32_t place = check_command(eval);
     const bool exists = search_open(search, eval, eval->selected, args[1]);
     if (exists && plan != NULL &&
         !slice_equal(read_header(plan, &search->rules), search->definition))
         return false;
     if (exists ? !search_parse(search, args, count) : indexer_lacks_definitions(eval->core))
         task_fail(eval, search->error);
-    search->place = catalog_index(command, NULL);
+    if (exists && eval->args[2].data[0] >= SEARCH_EXPORT_STEP_FLAG)
+        search_export_choose(&search->request);
+    search->place = place;
     search->is_validated = true;
     if (eval->args[2].size == TIMED_STEP_SIZE) search->earlier_ms = get_u64(eval->args[2].data + 1);
     search_start_timer(search);
@@ -173,6 +184,20 @@ static bool put_rows(struct search *search, struct reader plan, const struct flo
     return !floor_is_obsolete(eval, floor);
 }
 
+/* As put_fields(). Another round may follow. */
+static bool put_first_rows(struct search *search, const struct floor *floor, bool has_cut,
+                           struct slice request, struct buf *out)
+{
+    struct eval *eval = search->eval;
+    struct search_export_walk walk = search_export_walk(search, request);
+    while (!has_cut && search_export_next(&walk)) {
+        if (floor_key_has_changed(eval, floor, eval->command, walk.row.key)) return false;
+    }
+    search_export_load(search, request, out);
+    if (has_cut) job_snapshot_renew(eval->job);
+    return !floor_is_obsolete(eval, floor);
+}
+
 /* Returns false after a conflict. The keys were selected in their state at the floor. */
 static bool put_fields(struct search *search, struct reader plan, const struct floor *floor,
                        bool is_at_cut, struct buf *out)
@@ -184,14 +209,38 @@ static bool put_fields(struct search *search, struct reader plan, const struct f
     search_acquire(search);
     search_release(search); /* Only its snapshot is needed. */
 
+    const struct slice request = slice_of(plan.at, (uint64_t)(plan.end - plan.at));
+    if (search->request.is_export) return put_first_rows(search, floor, has_cut, request, out);
+
     search_rows_open(&rows, eval, &search->request);
-    search_page_restore(&rows, slice_of(plan.at, (uint64_t)(plan.end - plan.at)));
+    search_page_restore(&rows, request);
     for (uint64_t i = 0; i < rows.count && !has_cut; i++) {
         task_work(eval, 2);
         if (floor_key_has_changed(eval, floor, eval->command, rows.rows[i].key)) return false;
     }
     search_page_put_fields(search, &rows, out);
     return !floor_is_obsolete(eval, floor);
+}
+
+/* Returns false if the batch must be requested again. The slots that the shard owns now decide which keys it answers
+ * for, so they must be those of the state that it reads: a key that has just arrived would seem deleted. */
+static bool put_later_rows(struct eval *eval, struct buf *out)
+{
+    struct search search;
+    search_init(&search, eval);
+    search.place = check_command(eval);
+    search_require_leader(eval); /* Only the leader knows whether an overdue key will be renewed. */
+    if (eval->job != NULL) {
+        job_snapshot_await(eval->job);
+        job_snapshot_open(eval->job, (struct read_snapshot_scope){.database = eval->database,
+                                                                  .prefix = slice_text("")});
+        if (eval->shard->snapshot->has_wide_locks) return false;
+    }
+
+    const struct floor floor = floor_newest(eval);
+    search_export_load_current(&search, eval->args[3], eval->args + COMMAND_AT,
+                               eval->count - COMMAND_AT, out);
+    return !floor_is_obsolete(eval, &floor);
 }
 
 static enum floor_verdict run_step(struct search *search, uint8_t step, const struct floor *floor,
@@ -202,6 +251,8 @@ static enum floor_verdict run_step(struct search *search, uint8_t step, const st
                           step == VALIDATED_SEARCH_SELECT_CUT || step == VALIDATED_SEARCH_FETCH_CUT;
     bool is_unchanged = true;
     if (eval->job != NULL && !job_reads_snapshot(eval->job)) return FLOOR_DECLINED;
+    if (step == VALIDATED_SEARCH_LOAD)
+        return put_later_rows(eval, out) ? FLOOR_UNCHANGED : FLOOR_CHANGED;
     if (uses_cut) search_require_leader(eval);
 
     const bool selects = step == VALIDATED_SEARCH_SELECT || step == VALIDATED_SEARCH_SELECT_CUT;
@@ -236,7 +287,7 @@ void validated_search_command(struct eval *eval)
 
     const uint64_t header_size = sizeof(uint64_t) + (is_timed ? TIMER_SIZE : 0);
     (void)buf_extend(body, header_size); /* It is filled in below. */
-    const enum floor_verdict verdict = run_step(&search, eval->args[2].data[0], &floor, body);
+    const enum floor_verdict verdict = run_step(&search, eval->args[2].data[0] % SEARCH_EXPORT_STEP_FLAG, &floor, body);
     if (verdict != FLOOR_UNCHANGED) body->size = header_size;
     const uint64_t work_ns = eval->session->work_ns +
                              commandstats_timer_read(eval->core, eval->session, timer);

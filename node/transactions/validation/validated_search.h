@@ -12,6 +12,7 @@
  *
  * The first two steps ignore the floor and the plan, and return this shard's plan. The others get the sum of the plans,
  * and follow its rules. For a fetch, a request (node/search/search_page.h) replaces the statistics.
+ * With SEARCH_EXPORT_STEP_FLAG in the step, an export has keys and batches instead (node/search/search_export.h).
  * A plan without a definition means that there is no such index. */
 #ifndef KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
 #define KV_TRANSACTIONS_VALIDATION_VALIDATED_SEARCH_H
@@ -32,6 +33,8 @@ enum validated_search_step {
     VALIDATED_SEARCH_FETCH = 'f',
     /* The same, but from the snapshot at the floor's revision if the leader still has it. */
     VALIDATED_SEARCH_FETCH_CUT = 'F',
+    /* Returns a later batch of an export, whatever the floor. The plan is that of search_cursor_put_plan(). */
+    VALIDATED_SEARCH_LOAD = 'l',
 };
 
 /* All zero: the shard has reported none. */

@@ -100,6 +100,9 @@ static const struct {
     {"FT.AGGREGATE",
      "FT.AGGREGATE docs $z LOAD 2 __key $.id LIMIT 1 2 SORTBY 2 @n @__key DIALECT 2" PARAMETERS,
      CHECK_SEARCH},
+    {"FT.AGGREGATE",
+     "FT.AGGREGATE docs $z LOAD 2 __key $.id SORTBY 2 @n @__key WITHCURSOR DIALECT 2" PARAMETERS,
+     CHECK_SEARCH},
     {"FT.INFO", "FT.AGGREGATE docs * WITHCURSOR COUNT 1 MAXIDLE 500", CHECK_SUCCEEDS},
     {"FT.INFO", "FT.CONFIG SET DEFAULT_DIALECT 1", CHECK_ANY},
     {"FT.INFO", "FT.CONFIG SET DEFAULT_DIALECT 2", CHECK_ANY},
@@ -252,7 +255,7 @@ struct request {
     enum query query;
     enum order order;
     uint32_t offset, limit;
-    bool returns_id, lists_tags;
+    bool returns_id, lists_tags, has_cursor;
 };
 
 static int compare(const void *a, const void *b, void *context)
@@ -286,6 +289,7 @@ static struct request request_of(const struct slice *args, uint32_t count)
         if (slice_equal_fold(args[i], "SORTBY")) request.order = BY_NUMBER;
         if (slice_equal_fold(args[i], "GROUPBY")) request.order = BY_TAG;
         if (slice_equal_fold(args[i], "DESC")) request.order = BY_NUMBER_DESCENDING;
+        request.has_cursor |= slice_equal_fold(args[i], "WITHCURSOR");
         request.returns_id |= slice_equal_fold(args[i], "$.id");
         if (!slice_equal_fold(args[i], "LIMIT")) continue;
         request.offset = args[i + 1].data[0] - (uint32_t)'0';
@@ -350,6 +354,7 @@ static void describe_expected(struct request request, const struct document *mat
         buf_printf(out, " %s", (const char *)rows[i].name.data);
         if (request.returns_id && rows[i].id[0] != 0) buf_printf(out, " %s", rows[i].id);
     }
+    if (request.has_cursor) buf_text(out, "0"); /* One batch has all rows. */
 }
 
 /* The same of a reply of any command, in either protocol. */
