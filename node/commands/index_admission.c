@@ -90,14 +90,14 @@ static uint64_t free_size(const struct shard *shard)
 /* What @index takes, or has reserved for its rebuild. */
 static uint64_t held_size(const struct shard *shard, const struct indexer_index *index)
 {
-    return index->measured_size + (index->is_building ? shard->memory.search_rebuild_size : 0);
+    return index->measured_size +
+           (index->is_building ? shard->memory.promised_sizes[PROMISE_REBUILD] : 0);
 }
 
 /* The fields of an unfinished index have yet to take their memory, so it is sampled as a whole. */
 static uint32_t complete_field_count(const struct indexer_index *index)
 {
-    return index != NULL && !index->is_building ? schema_declared_count(&index->contents.schema)
-                                                : 0;
+    return index != NULL && !index->is_building ? index->backfill.complete_count : 0;
 }
 
 static void list_indexes(struct core *core, struct admission *admission,

@@ -28,7 +28,7 @@ struct search_cursor_result {
     struct slice rows; /* One RESP value each. */
     /* Unless there are no keys, the rows are only those of the first keys. */
     struct search_batch_keys keys;
-    struct slice definition; /* After the rules (search_rules.h) with which the command was parsed. */
+    struct slice definition; /* After the command's rules (search_rules.h). */
 };
 
 /* The FT.AGGREGATE that has opened a cursor. */

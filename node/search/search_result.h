@@ -16,8 +16,8 @@ struct search_result {
     struct search_rows rows;
     struct search_rows text,
         nearest; /* The subqueries of FT.HYBRID, from which the rows are fused. */
-    struct search_keys
-        *keys; /* These replace the rows of an export (search_export.h); otherwise NULL. */
+    /* These replace the rows of an export (search_export.h); otherwise NULL. */
+    struct search_keys *keys;
     uint64_t opened_ns;  /* Only for FT.HYBRID. */
     uint64_t earlier_ms; /* How long the command had run by then. */
 };

@@ -123,7 +123,8 @@ void cmd_search_shard_read(struct eval *eval)
         search_await_writes(&search);
         search_info_encode(&search, result);
     } else {
-        if (eval->args[4].size == sizeof(uint32_t)) search.field_count = get_u32(eval->args[4].data);
+        if (eval->args[4].size == sizeof(uint32_t))
+            search.field_count = get_u32(eval->args[4].data);
         search_await_build(&search);
         buf_u8(result, CMD_SEARCH_SELECT |
                            (search_export_is_supported(eval->shard) ? SEARCH_EXPORT_STEP_FLAG : 0));

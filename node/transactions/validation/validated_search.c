@@ -287,7 +287,8 @@ void validated_search_command(struct eval *eval)
 
     const uint64_t header_size = sizeof(uint64_t) + (is_timed ? TIMER_SIZE : 0);
     (void)buf_extend(body, header_size); /* It is filled in below. */
-    const enum floor_verdict verdict = run_step(&search, eval->args[2].data[0] % SEARCH_EXPORT_STEP_FLAG, &floor, body);
+    const enum floor_verdict verdict = run_step(
+        &search, eval->args[2].data[0] % SEARCH_EXPORT_STEP_FLAG, &floor, body);
     if (verdict != FLOOR_UNCHANGED) body->size = header_size;
     const uint64_t work_ns = eval->session->work_ns +
                              commandstats_timer_read(eval->core, eval->session, timer);
