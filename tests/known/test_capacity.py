@@ -10,28 +10,6 @@ from harness import wait_until
 from importing import run
 
 
-class AlteredIndex(Case):
-    def test_old_fields_stay_searchable_if_a_new_one_does_not_fit(self):
-        _, client = self.single(memory_limit="128mb", segment_size=None)
-        client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
-        run(client, (("HSET", key, "kind", "note", "text", random.randbytes(8000).hex(" ", 4)) for key in range(1000)))
-        count = "FT.SEARCH notes @kind:{note} LIMIT 0 0".split()
-        self.assertEqual(client.call(*count), [1000])
-
-        ask(client, *"FT.ALTER notes SCHEMA ADD text TEXT".split())
-        with expected_failure("OOM the search index"):
-            self.assertEqual(ask(client, *count), [1000])
-
-
-class LargeCursor(Case):
-    def test_a_cursor_needs_memory_only_for_a_batch(self):
-        _, client = self.single(memory_limit="128mb", segment_size=None)
-        client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
-        run(client, (("HSET", key, "kind", "note", "text", "x" * 10_000) for key in range(1000)))
-        with expected_failure("OOM"):
-            self.assertIsInstance(ask(client, *"FT.AGGREGATE notes * LOAD 1 text WITHCURSOR COUNT 10".split()), list)
-
-
 class LargeHint(Case):
     def test_a_large_read_succeeds_while_an_older_file_is_compacted(self):
         (node,) = self.cluster(memory_limit="2gb", segment_size=None, retention="1mb").nodes

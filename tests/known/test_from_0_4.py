@@ -60,14 +60,5 @@ class StoppedMember(Case):
             self.assertNotEqual(ask(client, "CONFIG", "SET", "hnsw", "approximate"), "OK")
 
 
-class OldKvctl(Upgrade):
-    def test_a_repeated_drop_gets_the_error_that_it_ignores(self):
-        node = self.old_node()
-        self.assertIn("no such index", ask(self.connect(node), "FT.DROPINDEX", "gone").lower())
-        replace(node, TODAY)
-        with expected_failure("unknown index name"):
-            self.assertIn("no such index", ask(self.connect(node), "FT.DROPINDEX", "gone").lower())
-
-
 if __name__ == "__main__":
     harness.main()

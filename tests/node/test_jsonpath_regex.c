@@ -171,7 +171,7 @@ TEST(jsonpath_regex, patterns_of_release_0_5_keep_their_meaning)
 
 TEST(jsonpath_regex, an_ascii_boundary_does_not_depend_on_case_folding)
 {
-    EXPECT_TEXT(filter("(?i-u)\\b", "[\"ſ\",\"s\"]"), "\"s\"");
+    EXPECT_TEXT(filter("(?i-u)\\\\b", "[\"ſ\",\"s\"]"), "\"s\"");
     release();
 }
 

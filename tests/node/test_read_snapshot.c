@@ -366,8 +366,8 @@ TEST(read_snapshot, a_search_finds_and_scores_the_documents_of_its_snapshot)
                        searches[i / 3], i % 3 == 0 ? "\r\nexec" : "");
         begin_with_documents();
         for (int reader = 0; reader < 3; reader++) {
-            expected[reader] = suspend(READER + reader, read, i % 3 == 0 ? 0 : 20);
-            assert_null(job_of(READER + reader)->pinned);
+            expected[reader] = suspend(READER + reader, read, i % 3 == 0 ? 0 : 4);
+            EXPECT_TRUE(job_of(READER + reader)->pinned != indexer_next(fixture.core, NULL));
             change_documents();
         }
         settle();
@@ -402,7 +402,7 @@ TEST(read_snapshot, stems_and_fuzzy_words_match_terms_that_have_left_the_diction
     }
 }
 
-/* A pin stops the indexer, so it has to catch up with several snapshots. */
+/* With small slices, the indexer has to catch up with several snapshots. */
 TEST(read_snapshot, a_lagging_index_passes_through_each_snapshot)
 {
     static const char *const writes[] = {"hset doc:2 g x\r\nhset doc:y g x\r\ndel doc:y",

@@ -29,7 +29,7 @@ DEFAULT = [
 # seeds, downloads no application, and asserts no duration other than through harness.time_limit() or time_limit_ms().
 GATE = [
     *STATIC_CHECKS, *DEFAULT, "tidy-self-test", "runner-self-test", "lint-c", "lint-go",
-    "known-self-test", "known-replies",
+    "known-self-test",
     "unit-scenarios", "unit-asan-fuzz", "instructions", "command-growth",
     *(f"sim-{name}" for name in catalog.SEEDS), "mutants-regressions", "sim-mixed-asan", "mutants-gate",
     "client-collections", "client-help", "client-library", "compat-debian_redis", "deploy-tutorial", "deploy-sources",

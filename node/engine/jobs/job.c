@@ -487,7 +487,11 @@ void job_pin(struct job *job, const void *object)
 bool jobs_is_pinned(const struct jobs *jobs, const void *object)
 {
     for (uint32_t i = 0; i < jobs->scanned_count; i++) {
-        if (jobs->list[i]->pinned == object) return true;
+        const struct job *job = jobs->list[i];
+        /* After the loss of its snapshot, a job never resumes. It may wait long before it ends. */
+        if (job->pinned == object &&
+            (job->snapshot == NULL || read_snapshot_is_kept(job->snapshot)))
+            return true;
     }
     return false;
 }
