@@ -83,7 +83,7 @@ MUTANTS = [
         "node/search/search_match_terms.c",
         "walk->version != match->index->table.version",
         "false",
-        MATCH,
+        ["test_read_snapshot"],
     ),
     (
         "index: a scan keeps a neighbor that has been replaced",

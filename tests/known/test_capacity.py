@@ -7,7 +7,6 @@ from known import PATIENCE, Case, ask, expected_failure, harness, info
 
 import faultio
 from harness import wait_until
-from importing import run
 
 
 class LargeHint(Case):

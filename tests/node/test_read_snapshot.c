@@ -402,6 +402,25 @@ TEST(read_snapshot, stems_and_fuzzy_words_match_terms_that_have_left_the_diction
     }
 }
 
+/* Each new word moves the entries behind it in the dictionary. */
+TEST(read_snapshot, a_walk_of_the_dictionary_resumes_at_its_key)
+{
+    for (uint32_t slices = 1; slices < 8; slices += 2) {
+        begin();
+        EXPECT_TEXT(ask("ft.create i schema t text"), "+OK ");
+        repeat(3000, "c('hset', i, 't', 'w' .. i .. 'x')");
+        settle();
+        char *expected = suspend(
+            READER, "ft.aggregate i *x addscores scorer dismax groupby 0 reduce sum 1 @__score",
+            slices);
+        assert_non_null(strstr(expected, " 3000 "));
+        repeat(3000, "c('hset', -i, 't', 'w' .. i .. 'a')");
+        settle();
+        expect_resumed(READER, expected);
+        end_with_fallbacks(0);
+    }
+}
+
 /* With small slices, the indexer has to catch up with several snapshots. */
 TEST(read_snapshot, a_lagging_index_passes_through_each_snapshot)
 {

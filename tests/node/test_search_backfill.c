@@ -72,7 +72,8 @@ TEST(search_backfill, a_running_search_keeps_its_documents)
     open_with_index(2);
     alter_slowly("t TEXT");
     send_as(1, "FT.AGGREGATE i * LOAD 1 @n GROUPBY 1 @g REDUCE SUM 1 @n AS sum");
-    for (int i = 0; i < 1000 && the_index()->contents.history.count < 10; i++) fixture_run(&node, 1);
+    for (int i = 0; i < 1000 && the_index()->contents.history.count < 10; i++)
+        fixture_run(&node, 1);
     EXPECT_EQ(node.clients[1].out.size, 0);
     EXPECT_LE(10, the_index()->contents.history.count);
     EXPECT_TEXT(reply_of(1), "1 g old sum 44850");

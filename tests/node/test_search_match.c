@@ -123,28 +123,6 @@ TEST(search_match, the_indexer_continues_and_a_search_keeps_its_snapshot)
     fixture_close(&node);
 }
 
-/* Each new word moves the entries behind it in the dictionary. */
-TEST(search_match, a_walk_of_the_dictionary_resumes_at_its_key)
-{
-    fixture_open_sized(&node, 64 * MIB);
-    ask("FT.CREATE i SCHEMA t TEXT");
-    ask("%s", "EVAL \"for i = 1000, 3999 do redis.call('HSET', i, 't', 'w' .. i .. 'x') end\" 0");
-    fixture_run(&node, 1000);
-    node.config.slice_units = 8;
-    send_as(1, "FT.SEARCH i '*9x' LIMIT 0 0 DIALECT 2");
-    fixture_run(&node, 3);
-    for (uint32_t i = 0; i < 3000 && node.clients[1].out.size == 0; i++) {
-        char line[64];
-        (void)snprintf(line, sizeof line, "DEL %u", 1009 + 10 * i);
-        send_as(0, line);
-        (void)snprintf(line, sizeof line, "HSET new%u t w%ua,w%ub,w%uc", i, 1000 + 7 * i,
-                       1000 + 13 * i, 1000 + 29 * i);
-        send_as(0, line);
-    }
-    EXPECT_TEXT(reply_of(1), "300");
-    fixture_close(&node);
-}
-
 TEST(search_match, a_scan_continues_without_its_vector_table)
 {
     const char *line = "FT.SEARCH i '*=>[KNN 40 @v $q]' PARAMS 2 q 5555" SCORED "40";
