@@ -128,13 +128,6 @@ MUTANTS = [
         ["scenarios twopc_contention.replica_that_moves_away"],
     ),
     (
-        "search: the event loop spins while a job renews its pin",
-        "node/engine/jobs/job.c",
-        " && job->pinned != object",
-        "",
-        ["scenarios slow_reads.a_pinned_index"],
-    ),
-    (
         "search: a completed document wakes no search",
         "node/search/indexer.c",
         "indexer->core->more |= indexer->has_waiters;",

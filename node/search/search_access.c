@@ -194,12 +194,13 @@ static void hold_for_snapshot(struct search *search)
 static void pin_current(struct search *search)
 {
     struct eval *eval = search->eval;
-    while (!indexer_is_current(search->index = find_running(search))) {
+    for (;; await_indexer(eval)) {
+        search->index = find_running(search);
+        /* It may have been replaced during a pause. Writers must not wait for the build. */
+        if (is_incomplete(search, search->index)) restart(eval);
+        if (indexer_is_current(search->index)) break;
         if (job_of(eval) != NULL) indexer_pause_backfill(eval->core, search->index);
-        await_indexer(eval);
     }
-    /* The index may have been replaced during a pause. */
-    if (is_incomplete(search, search->index)) restart(eval);
     if (job_of(eval) != NULL) job_pin(job_of(eval), search->index);
     search->position = search->index->contents.history.end;
 }

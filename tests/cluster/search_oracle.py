@@ -62,7 +62,7 @@ def condition(passes):
 
 class Oracle:
     def __init__(self, documents, chance):
-        self.documents, self.chance = list(documents), chance
+        self.documents, self.chance, self.scores_tags = list(documents), chance, False
         self.average = sum(len(words_of(value)) for value in self.documents) / len(self.documents)
 
     def term(self, fields, words, following=()):
@@ -115,8 +115,23 @@ class Oracle:
                 intersection([*map(self.stemmed, pair), condition(is_near)]))
 
     def tags(self):
-        tags = self.chance.sample("abcde", 2)
-        return f"@tag:{{{'|'.join(tags)}}}", condition(lambda value: value["tag"] in tags)
+        tags, weight = self.chance.sample("abcde", 2), self.scores_tags
+        found = sum(value["tag"] in tags for value in self.documents)
+        idf = math.log(1 + (len(self.documents) - found + 0.5) / (found + 0.5))
+
+        def score(value):
+            return weight * idf * 2.2 / (1.3 + 0.9 * len(words_of(value)) / self.average) if value["tag"] in tags else None
+        return f"@tag:{{{'|'.join(tags)}}}", score
+
+    def weighted_tags(self):
+        text, score = self.with_scored_tags(self.tags)
+        return f"{text}=>{{$weight: 2.5}}", lambda value: None if (found := score(value)) is None else 2.5 * found
+
+    def with_scored_tags(self, generate):
+        outer, self.scores_tags = self.scores_tags, True
+        query = generate()
+        self.scores_tags = outer
+        return query
 
     def numbers(self):
         low = self.chance.randrange(50)
@@ -130,9 +145,13 @@ class Oracle:
     def query(self, depth=3):
         if depth == 0 or self.chance.random() < 0.3:
             return self.chance.choice([self.word, self.phrase, self.pattern, self.fuzzy, self.proximity, self.tags, self.numbers,
-                                       self.circle])()
-        (left, first), (right, second) = self.query(depth - 1), self.query(depth - 1)
-        return self.chance.choice([(f"({left} {right})", intersection([first, second])),
-                                   (f"({left} | {right})", union([first, second])),
-                                   (f"({left} ~{right})", intersection([first, lambda value: second(value) or 0])),
-                                   (f"-({left})", condition(lambda value: first(value) is None))])
+                                       self.circle, self.weighted_tags])()
+        left, first = self.query(depth - 1)
+        operator = self.chance.choice("&|~-")
+        if operator == "-":
+            return f"-({left})", condition(lambda value: first(value) is None)
+        if operator == "~":
+            right, optional = self.with_scored_tags(lambda: self.query(depth - 1))
+            return f"({left} ~{right})", intersection([first, lambda value: optional(value) or 0])
+        right, second = self.query(depth - 1)
+        return (f"({left} {right})", intersection([first, second])) if operator == "&" else (f"({left} | {right})", union([first, second]))

@@ -141,7 +141,7 @@ class Golden(unittest.TestCase):
                 for database in range(2):
                     client.call("SELECT", database)
                     self.assertEqual([1, b"doc:1"], client.call("FT.SEARCH", "alias", "haus @g:[0 50 100 km]", "NOCONTENT"))
-            self.assertIn("from another build", node.log())
+            self.assertIn("has another format", node.log())
 
     def test_chunked_strings_and_flat_collections_of_release_0_5(self):
         with Cluster(1, start=False, string_chunk_size=16, **golden.OPTIONS | {"max_value": "64mb"}) as cluster:

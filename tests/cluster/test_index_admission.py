@@ -97,6 +97,19 @@ class Shards(Case):
             fill(client)
             self.assert_only_the_title_fits(client)
 
+    def test_old_fields_are_searched_and_written_while_new_ones_are_indexed(self):
+        client = self.start(split=[0])
+        client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
+        text = " ".join(f"w{n}" for n in range(1000))
+        run(client, (("HSET", key, "kind", "note", "text", text) for key in range(COUNT)))
+        client.call(*ADD_TEXT)
+        waiting = self.connect(self.cluster.nodes[0])
+        waiting.send_raw(b"MULTI\r\nFT.SEARCH notes w7 LIMIT 0 0\r\nEXEC\r\n")
+        for key in range(100):
+            self.assertEqual([0, [key + 1]], client.pipeline([("HSET", key, "kind", "draft"), "FT.SEARCH notes @kind:{draft} LIMIT 0 0".split()]))
+        self.assertEqual(["OK", "QUEUED", [[COUNT]]], [waiting.read() for _ in range(3)])
+        self.assertEqual([100], client.call("FT.SEARCH", "notes", "w999 @kind:{draft}", "LIMIT", 0, 0))
+
     def test_swaps_within_a_shard_between_shards_and_with_a_split_database(self):
         client = self.start(split=[3])
         for database in 1, 2:

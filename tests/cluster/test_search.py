@@ -50,7 +50,8 @@ class Sharded(unittest.TestCase):
         return client, documents
 
     def test_random_queries_agree_with_a_scan_and_with_a_whole_database(self):
-        (split, documents), (whole, _) = self.indexed(0, 300), self.indexed(1, 300)
+        count = 2200  # Each shard evaluates more than one window of slots.
+        (split, documents), (whole, _) = self.indexed(0, count), self.indexed(1, count)
         oracle = Oracle(documents.values(), random.Random(2))
         for _ in range(150):
             query, score = oracle.query()
@@ -62,7 +63,7 @@ class Sharded(unittest.TestCase):
                         ("FT.SEARCH", "i", f"({query})=>[KNN 5 @v $q]", "NOCONTENT", *ORIGIN),
                         ("FT.SEARCH", "i", query, "WITHSCORES", *ORIGIN),
                         ("FT.AGGREGATE", "i", query, "GROUPBY", 1, "@tag", "REDUCE", "AVG", 1, "n", *ORIGIN),
-                        ("FT.SEARCH", "i", query, "WITHSCORES", "NOCONTENT", "LIMIT", 0, 300, *ORIGIN),
+                        ("FT.SEARCH", "i", query, "WITHSCORES", "NOCONTENT", "LIMIT", 0, count, *ORIGIN),
                         ("FT.SEARCH", "i", query, "WITHSCORES", "SCORER", "TFIDF", "FILTER", "n", "(20", "inf", *ORIGIN)]
             replies = split.pipeline(commands)
             self.assertEqual([[len(keys), *by_number[3:10]], [len(nearest), *nearest]], replies[:2], query)
@@ -71,8 +72,9 @@ class Sharded(unittest.TestCase):
             self.assertEqual(keys, sorted(replies[4][1::2]), query)
             for key, found in zip(replies[4][1::2], replies[4][2::2], strict=True):
                 self.assertAlmostEqual(scores[key], float(found), msg=query)
+            self.assertEqual(replies[4][1:21:2], replies[2][1::3], query)
             self.assertEqual(sum(documents[key]["n"] > 20 for key in keys), replies[5][0], query)
-        self.assertEqual(300, info(split)["num_docs"])
+        self.assertEqual(count, info(split)["num_docs"])
 
     def test_a_search_never_sees_half_a_transaction_while_slots_move(self):
         client, documents = self.indexed(2, 40)

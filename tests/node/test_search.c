@@ -3,6 +3,7 @@
 
 #include <math.h>
 
+#include "node/engine/jobs/job_inner.h"
 #include "node/engine/shard.h"
 #include "storage/base/mem.h"
 #include "tests/node/search_fixture.h"
@@ -475,8 +476,9 @@ TEST(search, a_long_search_runs_in_slices_and_sees_one_state)
     fixture_close(&node);
 }
 
-/* The search waits for one write, restarts as a job and waits for another. The job begins with the swap in flight. */
-static void search_during_swap(bool takes_locks, const char *expected)
+/* The search waits for one write, restarts as a job and waits for another. The job begins with the swap in flight,
+ * and gets its next turn after the index is rebuilt. */
+static void search_during_swap(bool takes_locks)
 {
     fixture_open_sized(&node, MIB);
     ask("FT.CREATE i SCHEMA t TEXT n NUMERIC");
@@ -491,18 +493,22 @@ static void search_during_swap(bool takes_locks, const char *expected)
     send_as(2, "FT.SEARCH i all SORTBY n LIMIT 0 1 RETURN 1 g");
     if (takes_locks) node.clients[2].session->head.task.snapshot_count = UINT8_MAX;
     node.clients[2].session->head.task.pauses_expiry = takes_locks; /* It then keeps its lock. */
+    send_as(0, "SWAPDB 0 1"); /* Its estimate of the memory waits for the first write too. */
     send_as(3, "SET later 1");
-    EXPECT_TEXT(reply_of(1), "OK");
-    fixture_run(&node, 10);
-    send_as(1, "SWAPDB 0 1");
-    EXPECT_TEXT(reply_of(2), expected);
+    const struct head_task *task = &node.clients[2].session->head.task;
+    for (int i = 0; i < 100 && task->job == NULL; i++) fixture_run(&node, 1);
+    (void)distributed_restart_of(node.clients[2].session); /* Only such a session is parked. */
+    task->job->is_asleep = true;
+    fixture_run(&node, 100);
+    if (task->job != NULL) job_wake(task->job);
+    EXPECT_TEXT(reply_of(2), "1 k:0 g other");
     fixture_close(&node);
 }
 
 TEST(search, a_swap_in_flight_does_not_mix_two_databases)
 {
-    search_during_swap(true, "1 k:0 g other");
-    search_during_swap(false, "400 k:0 g g0");
+    search_during_swap(true);
+    search_during_swap(false);
 }
 
 TEST(search, a_long_search_times_out_and_delays_no_writer)

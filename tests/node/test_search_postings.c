@@ -53,7 +53,7 @@ TEST(postings, a_posting_takes_little_more_than_five_bytes)
         uint64_t size = 0;
         for (uint32_t i = 0; i < COUNT; i++) postings_put(&postings, i * stride % COUNT, 1, &size);
         EXPECT_EQ(postings.count, COUNT);
-        EXPECT_LT(size, COUNT * (stride == 1 ? 5.4 : 9));
+        EXPECT_LT((double)size, COUNT * (stride == 1 ? 5.4 : 9));
         postings_close(&postings, &size);
         EXPECT_EQ(size, 0);
     }

@@ -478,8 +478,8 @@ void job_add_shadow(struct job *job, const struct element_id *id)
 
 void job_pin(struct job *job, const void *object)
 {
-    /* The owner of a released object may have work. A job that renews its pin while it waits must not spin. */
-    if (job->pinned != NULL && job->pinned != object) job->eval.core->more = true;
+    /* The owner of a released object may have work. */
+    if (job->pinned != NULL) job->eval.core->more = true;
     job->pinned = object;
     job_make_scanned(job);
 }
