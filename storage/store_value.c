@@ -75,8 +75,10 @@ static NOINLINE enum err from_cache(struct store *store, const struct keydir_ent
     return stored->data != NULL && stored->size == info.value_size ? OK : ERR_AGAIN;
 }
 
+enum read_mode { READ_AND_CACHE, READ_ONCE, READ_WAITING };
+
 static FLATTEN NOINLINE enum err from_disk(struct store *store, const struct keydir_entry *entry,
-                                           uint64_t size, bool may_wait, struct slice *stored)
+                                           uint64_t size, enum read_mode mode, struct slice *stored)
 {
     const struct keydir_info info = keydir_info(entry);
     disk_file file = -1;
@@ -87,26 +89,39 @@ static FLATTEN NOINLINE enum err from_disk(struct store *store, const struct key
     store->scratch.size = 0;
     buf_trim(&store->scratch, MIB);
     uint8_t *at = buf_extend(&store->scratch, size);
-    err = may_wait ? disk->read(disk->context, file, info.place.offset, at, size)
-                   : disk->read_now(disk->context, file, info.place.offset, at, size);
+    err = mode == READ_WAITING ? disk->read(disk->context, file, info.place.offset, at, size)
+                               : disk->read_now(disk->context, file, info.place.offset, at, size);
     if (err == ERR_AGAIN) return err;
     store->tail_misses++;
     const struct wanted wanted = wanted_of(&info);
     if (err == OK) err = value_of(slice_of(at, size), &wanted, true, stored);
     if (err != OK) store_note_damage(store, info.place.file, info.place.offset, size);
-    if (err == OK && !may_wait) store_cache_offer(store, info.place, slice_of(at, size));
+    if (err == OK && mode == READ_AND_CACHE)
+        store_cache_offer(store, info.place, slice_of(at, size));
     return err == OK || err == ERR_IO ? err : ERR_CORRUPT;
 }
 
-enum err store_value_now(struct store *store, const struct keydir_entry *entry,
-                         struct slice *stored)
+static inline enum err read_now(struct store *store, const struct keydir_entry *entry,
+                                enum read_mode mode, struct slice *stored)
 {
     uint64_t size = 0;
     const struct keydir_info info = keydir_info(entry);
     const enum err err = from_memory(store, &info, stored, &size);
     if (err != ERR_AGAIN || size > STORE_READ_NOW_MAX) return err;
     return from_cache(store, entry, stored) == OK ? OK
-                                                  : from_disk(store, entry, size, false, stored);
+                                                  : from_disk(store, entry, size, mode, stored);
+}
+
+enum err store_value_now(struct store *store, const struct keydir_entry *entry,
+                         struct slice *stored)
+{
+    return read_now(store, entry, READ_AND_CACHE, stored);
+}
+
+enum err store_value_once(struct store *store, const struct keydir_entry *entry,
+                          struct slice *stored)
+{
+    return read_now(store, entry, READ_ONCE, stored);
 }
 
 NOINLINE enum err store_value_in_memory(struct store *store, const struct keydir_entry *entry,
@@ -133,7 +148,7 @@ enum err store_value_stored(struct store *store, const struct keydir_entry *entr
     uint64_t size = 0;
     const struct keydir_info info = keydir_info(entry);
     const enum err err = from_memory(store, &info, stored, &size);
-    return err == ERR_AGAIN ? from_disk(store, entry, size, true, stored) : err;
+    return err == ERR_AGAIN ? from_disk(store, entry, size, READ_WAITING, stored) : err;
 }
 
 enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value)

@@ -23,7 +23,10 @@
  * this store. ERR_AGAIN: read it in the background. */
 enum err store_value_now(struct store *store, const struct keydir_entry *entry,
                          struct slice *stored);
-/* The same, but it waits for the disk if it must. */
+/* The same for a scan in the background: what it reads from a file is not offered to the value cache. */
+enum err store_value_once(struct store *store, const struct keydir_entry *entry,
+                          struct slice *stored);
+/* Like store_value_now(), but it waits for the disk if it must. */
 enum err store_value_stored(struct store *store, const struct keydir_entry *entry,
                             struct slice *stored);
 /* Like store_value_now(), without a system call. */

@@ -18,7 +18,7 @@ static enum err load(struct indexer *indexer, const struct keydir_entry *entry, 
     struct shard *shard = indexer->core->shard;
     const bool is_packed = keydir_info(entry).is_packed;
     const enum err err = indexer->fetch == NULL || keydir_entry_inline(entry)
-                             ? store_value_now(shard->store, entry, value)
+                             ? store_value_once(shard->store, entry, value)
                              : ERR_AGAIN;
     if (err != OK && err != ERR_AGAIN) return err;
     if (err == ERR_AGAIN ||

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Readers that a large write aborts leave nothing in the value cache."""
+"""Readers that a large write aborts, and the build of an index, leave nothing in the value cache."""
 
 import concurrent.futures
+import re
 import threading
 import unittest
 
@@ -36,6 +37,21 @@ class ValueCache(unittest.TestCase):
             for key in "log", "copy":
                 self.assertEqual(len(APPENDED), client.call("GET", key).count(b"b"))
             client.call("UNLINK", "log", "copy")
+
+    def test_only_the_reads_of_clients_are_cached(self):
+        node = self.enterContext(harness.Cluster(1, memory_limit="1gb")).leader()
+        with node.client(120) as client:
+            client.pipeline([("JSON.SET", key, "$", f'{{"text": "{f"word{key} " * 40}"}}') for key in range(5000)])
+        node.terminate()  # The values are cold afterwards.
+        client = self.enterContext(node.start().wait_serving(60).client(120))
+
+        def cached():
+            return int(re.search(rb"value_cache_items:(\d+)", client.call("INFO", "everything"))[1])
+        client.call(*"FT.CREATE notes ON JSON SCHEMA $.text TEXT".split())
+        self.assertEqual([5000], client.call(*"FT.SEARCH notes * LIMIT 0 0".split()))
+        self.assertLess(cached(), 1000)
+        client.pipeline([("JSON.GET", key) for key in range(5000)])
+        self.assertGreater(cached(), 2000)
 
 
 if __name__ == "__main__":
