@@ -369,7 +369,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (end == TASK_LOCKED && is_ordinary) lock_waiter_defer(eval);
     if (job_snapshot_is_exhausted(eval)) {
         eval->waits = false;
-        eval_error(eval, MEMORY_OOM_TEXT);
+        eval_error(eval, JOB_SNAPSHOT_EXHAUSTED_TEXT);
         return;
     }
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||

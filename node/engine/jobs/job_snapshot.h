@@ -43,7 +43,10 @@ const struct past *job_snapshot_past(const struct shard *shard, uint16_t space, 
 /* Call for each new job. Sets job.reads_snapshot. */
 void job_snapshot_create(struct job *job);
 void job_snapshot_begin(struct job *job); /* In its first slice. */
-/* True if the command of a job that has been dropped must fail with MEMORY_OOM_TEXT. */
+#define JOB_SNAPSHOT_EXHAUSTED_TEXT                                                                \
+    "OOM the search has repeatedly run out of memory or lost its snapshot: narrow the query, "     \
+    "retry when fewer keys change, or raise memory-limit"
+/* True if the command of a job that has been dropped must fail with that error. */
 bool job_snapshot_is_exhausted(const struct eval *eval);
 /* Aborts the job if its snapshot is lost, or if a command with locks might not fail as it has. */
 void job_snapshot_validate(struct job *job);

@@ -411,6 +411,12 @@ static bool searches_full_index(const struct mixed_anomaly *anomaly)
     return has_full_index(anomaly) && has_form(anomaly->op, SEARCHES " ft.dropindex");
 }
 
+static bool searches_with_tiny_snapshots(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->nodes[0].config.snapshot_size_max != 0 &&
+           has_form(anomaly->op, SEARCHES);
+}
+
 static bool grows_full_index(const struct mixed_anomaly *anomaly)
 {
     return has_full_index(anomaly) && grown_keys(anomaly) != 0;
