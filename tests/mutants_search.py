@@ -128,6 +128,13 @@ MUTANTS = [
         BACKFILL,
     ),
     (
+        "index: a backfill costs running searches their snapshots",
+        "node/search/indexer_backfill.c",
+        "read_snapshots_are_large(indexer->core->shard)",
+        "false",
+        BACKFILL,
+    ),
+    (
         "index: a backfill takes the memory of writes",
         "node/search/indexer_memory.c",
         "if (indexer->is_backfilling)",

@@ -52,11 +52,25 @@ MUTANTS = [
         UNIT,
     ),
     (
-        "slow searches: snapshots replace the locks that a later command needs",
+        "slow searches: a transaction keeps its locks for a later command",
         "node/transactions/cmd_txn.c",
-        "state->ends_with_searches = is_search;",
-        "state->ends_with_searches |= is_search;",
+        "eval_job_of(eval)->only_searches = true;",
+        "",
         scenario("a_later_command"),
+    ),
+    (
+        "slow searches: a postponed search replies last",
+        "node/transactions/cmd_txn.c",
+        "postponed_size == 0 ||",
+        "true ||",
+        scenario("a_postponed_search"),
+    ),
+    (
+        "slow searches: a transaction keeps its keys during a build",
+        "node/commands/data/cmd_search.c",
+        "if (polls && !search_is_built(search)) return CMD_SEARCH_AWAIT;",
+        "",
+        scenario("a_transaction_keeps_no_key"),
     ),
     (
         "slow searches: a large one holds back other large reads",

@@ -21,6 +21,9 @@ struct cmd_parts {
     uint32_t first, end, count;
     /* If it has data, they are here instead (txn.h), and only a job reads them. */
     struct slice staged;
+    /* The searches of that database are executed after all other parts. */
+    bool postpones_searches;
+    uint8_t search_database;
 };
 /* Finds those of what EXEC becomes, without their count. Packed ones become the arguments of @eval, which then lie in
  * @bytes and @parser. False: nonsense. */

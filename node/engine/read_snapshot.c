@@ -238,6 +238,11 @@ static bool fits(const struct shard *shard, uint64_t size)
            (size <= config->memory_size / MEMORY_SHARE && memory_is_available(shard, size));
 }
 
+bool read_snapshots_are_large(const struct shard *shard)
+{
+    return !fits(shard, 4 * read_snapshots_size(&shard->snapshots));
+}
+
 /* The replaced documents count for the oldest snapshot that is searched. */
 static void lose_largest(struct read_snapshots *snapshots)
 {

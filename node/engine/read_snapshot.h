@@ -77,6 +77,8 @@ const struct keydir_entry *read_snapshot_find(const struct read_snapshot *snapsh
                                               struct slice key);
 
 uint64_t read_snapshots_size(const struct read_snapshots *snapshots);
+/* True from a quarter of the size at which one would be dropped. */
+bool read_snapshots_are_large(const struct shard *shard);
 /* Enforces the memory limit. Call in each iteration while there are snapshots, before sessions run. */
 void read_snapshots_turn(struct shard *shard);
 /* Call once no reader is left. */

@@ -696,7 +696,7 @@ void indexer_tick(struct core *core)
     if (cluster_version_active(core->shard) == WIRE_LEVEL_CHUNKS)
         indexer->counts_all_from = cluster_version_prefers_8(core->shard) ? SCHEMA_VERSION_1
                                                                           : SCHEMA_VERSION_2;
-    const bool counts_as_0_5 = cluster_version_active(core->shard) <= WIRE_LEVEL_CHUNKS;
+    const bool counts_as_0_5 = indexer_counts_as_0_5(core);
     INDEXER_EACH(index, &indexer->indexes)
     {
         store_changes(core->shard->store)->is_due |= index->contents.counts_as_0_5 != counts_as_0_5;

@@ -35,6 +35,7 @@ struct indexer_backfill {
     enum indexer_stall stall, logged_stall;
     uint64_t retry_ms;
     uint64_t resume_turn; /* See indexer_pause_backfill(). */
+    uint64_t yield_ms;    /* No step before this time, since snapshots are large. */
 };
 
 struct indexer_index {

@@ -10,6 +10,7 @@
 #include "storage/store_past.h"
 
 #define SLOTS_PER_STEP 1024u
+#define YIELD_MS 50u
 
 /* The first new argument may not be an option of the last old field. A filter may name a new field, and then select
  * other keys. */
@@ -62,6 +63,7 @@ bool indexer_backfill_is_due(const struct indexer *indexer, const struct indexer
     const struct search_index *contents = &index->contents;
     if (indexer_is_backfilling(index) && is_complete(index)) return true;
     return indexer_backfill_may_run(indexer, index) &&
+           indexer->core->now_ms >= index->backfill.yield_ms &&
            indexer->core->stats.turns_total >= index->backfill.resume_turn &&
            (contents->queue_head == NULL ||
             contents->taken_count >= index->backfill.queued_count + INDEXER_SCAN_KEYS);
@@ -80,8 +82,12 @@ void indexer_backfill_step(struct indexer *indexer, struct indexer_index *index)
         return;
     }
 
+    /* Running searches keep the documents that it replaces, and must not lose their snapshots for that. */
+    const bool yields = read_snapshots_are_large(indexer->core->shard);
+    if (yields) backfill->yield_ms = indexer->core->now_ms + YIELD_MS;
     /* A retry tries one document, which will probably fail again. */
-    const uint32_t count_max = backfill->stall == INDEXER_RUNNING ? INDEXER_SCAN_KEYS : 1;
+    const uint32_t count_max = backfill->stall == INDEXER_RUNNING && !yields ? INDEXER_SCAN_KEYS
+                                                                             : 1;
     for (uint32_t i = 0, count = 0; i < SLOTS_PER_STEP && count < count_max; i++) {
         if (backfill->next_slot >= contents->slot_count) backfill->next_slot = 0;
         const struct search_slot slot = contents->slots[backfill->next_slot++];

@@ -111,6 +111,8 @@ void indexer_stall_backfill(const struct indexer *indexer, struct indexer_index 
 /* The memory of @index that counts toward the limit. */
 uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexer_index *index);
 bool indexer_counts_all(const struct indexer *indexer, const struct indexer_index *index);
+/* The value of search_index.counts_as_0_5: true while a rollback to that release is possible. */
+bool indexer_counts_as_0_5(const struct core *core);
 /* True if indexer.draft may become the document of @key. May pause. */
 bool indexer_draft_fits(struct indexer *indexer, const struct indexer_index *index,
                         struct slice key);

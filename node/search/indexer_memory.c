@@ -2,6 +2,7 @@
  *
  * The leader reserves an estimate for each write, until the indexes have followed it. An index that is complete may
  * therefore take whatever it needs. One that never was may take only what a migration may. */
+#include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
@@ -16,6 +17,11 @@ bool indexer_counts_all(const struct indexer *indexer, const struct indexer_inde
 {
     return indexer->counts_all_from != 0 &&
            index->contents.schema.version >= indexer->counts_all_from;
+}
+
+bool indexer_counts_as_0_5(const struct core *core)
+{
+    return cluster_version_active(core->shard) <= WIRE_LEVEL_CHUNKS;
 }
 
 /* An index that release 0.4 could have built counts as it did there. The rest comes out of the memory for buffers, so

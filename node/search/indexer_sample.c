@@ -355,6 +355,8 @@ struct indexer_sample *indexer_sample_create(struct core *core,
     sample->index.stored = request->stored;
     sample->index.is_building = true; /* It then reads no snapshots. */
     sample->index.contents.hash_seed = sample->base.contents.hash_seed = core->shard->storage_id;
+    sample->index.contents.counts_as_0_5 = indexer_counts_as_0_5(core);
+    sample->base.contents.counts_as_0_5 = indexer_counts_as_0_5(core);
 
     reader->core = core;
     reader->current = &sample->index;
@@ -365,10 +367,12 @@ struct indexer_sample *indexer_sample_create(struct core *core,
     return sample;
 }
 
+/* Without a first document, there would be nothing to extrapolate. */
 static bool lacks_memory(const struct indexer_sample *sample)
 {
     const struct indexer *reader = &sample->reader;
-    return scratch_size(sample) + arena_size(&reader->arena) + reader->draft.terms.size >
+    return sample->sampled_size > 0 &&
+           scratch_size(sample) + arena_size(&reader->arena) + reader->draft.terms.size >
                MEMORY_SMALL_SIZE &&
            !memory_is_available(reader->core->shard, 0);
 }

@@ -55,6 +55,8 @@ bool search_parse(struct search *search, const struct slice *args, uint32_t coun
 void search_require_leader(struct eval *eval);
 /* Call before search_acquire() to search the snapshot of a cut. False if there is none at @revision. */
 bool search_open_cut(struct search *search, uint64_t revision);
+/* False while the index lacks documents or fields that @search needs. Ends the task if the index is stalled. */
+bool search_is_built(const struct search *search);
 /* These wait, and end the task if the index is stalled or is replaced meanwhile. The first takes no lock, and waits
  * only until the index is built. The second sets search.index, until search_release(). */
 void search_await_build(struct search *search);

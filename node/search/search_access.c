@@ -114,11 +114,16 @@ static void await_build(struct eval *eval)
     await_indexer(eval);
 }
 
+bool search_is_built(const struct search *search)
+{
+    return !is_incomplete(search, find_running(search));
+}
+
 void search_await_build(struct search *search)
 {
     search_release(search);
     search_start_timer(search);
-    while (is_incomplete(search, find_running(search))) {
+    while (!search_is_built(search)) {
         search_exclude_build(search);
         await_build(search->eval);
     }

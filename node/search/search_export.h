@@ -53,7 +53,7 @@ struct search_export_walk {
 struct search_export_walk search_export_walk(struct search *search, struct slice request);
 bool search_export_next(struct search_export_walk *walk);
 
-/* Appends the reply to @request, whose keys must not have changed since their selection. */
+/* Appends the reply to @request, whose keys must not have changed since their selection. Requires search_acquire(). */
 void search_export_load(struct search *search, struct slice request, struct buf *out);
 /* The same for a later batch, which has the keys as they are now. It needs no index: this parses the @args of
  * FT.AGGREGATE with the definition in @plan (search_cursor_put_plan()). */

@@ -73,16 +73,10 @@ static bool is_document(const struct search *search, struct slice key)
 static const struct search_document *find_document(const struct search *search, struct slice key)
 {
     const struct item item = peek(search->eval, key);
-    const struct indexer_index *index = indexer_find(search->eval->core, search->key);
-    if (index == NULL || index->is_building || item.flight != 0 ||
-        !slice_equal(index->definition, search->definition))
-        return NULL;
-    /* The history of a newer index keeps no documents for this snapshot. */
-    const struct read_snapshot *snapshot = search->eval->shard->snapshot;
-    if (snapshot != NULL && snapshot->revision < index->first_revision) return NULL;
-
-    const struct search_document *document = search_index_find(&index->contents, key);
-    return document != NULL && document->revision == item.revision ? document : NULL;
+    CHECK(search->index != NULL); /* Only its hold keeps the document alive. */
+    const struct search_document *document = search_index_find(&search->index->contents, key);
+    return document != NULL && item.flight == 0 && document->revision == item.revision ? document
+                                                                                       : NULL;
 }
 
 static bool reads_index(const struct search_request *request)

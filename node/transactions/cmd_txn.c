@@ -12,6 +12,7 @@
 #include "node/engine/shard.h"
 #include "node/engine/slots/ownership_guard.h"
 #include "node/runtime/context.h"
+#include "node/runtime/reply_scan.h"
 #include "node/session/traceparent.h"
 #include "node/transactions/cmd_watch.h"
 #include "node/transactions/eval_job.h"
@@ -211,39 +212,102 @@ static COLD void add_message(struct eval *eval, const struct cmd_part *part)
             .is_sharded = part->is_sharded, .channel = part->args[1], .text = part->args[2]});
 }
 
-void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin)
+/* A job executes these last, so that a snapshot can replace its locks (eval_job_only_searches()). The transaction only
+ * reads, so its replies do not depend on the order. */
+static bool is_postponed(const struct eval *eval, const struct cmd_parts *parts,
+                         const struct cmd_part *part)
 {
-    struct eval_mark mark;
-    bool is_long = false;
-    eval_mark_transaction(eval, &mark);
-    resp_put_array(eval->out, parts->count);
-    for (uint64_t at = begin_of(parts); at < end_of(parts) && !is_long;) {
+    if (!parts->postpones_searches || part->count == 0 || eval->selected != parts->search_database)
+        return false;
+    const struct command *command = command_find(part->args[0]);
+    return command != NULL && command->plan == PLAN_SEARCH;
+}
+
+/* Executes either the postponed parts or the others. False if the transaction cannot go on. */
+static bool run_parts(struct eval *eval, const struct cmd_parts *parts, bool are_postponed,
+                      uint64_t begin)
+{
+    for (uint64_t at = begin_of(parts); at < end_of(parts);) {
         struct cmd_part part;
         CHECK(next_part(eval, parts, &at, &part));
         struct monitors *monitors = eval->core->monitors;
-        if (monitors != NULL && part.count > 0 && eval->command->kind == COMMAND_TRANSACTION)
+        if (monitors != NULL && part.count > 0 && eval->command->kind == COMMAND_TRANSACTION &&
+            !are_postponed)
             cmd_monitor_part(
                 eval->core, eval->write_set != NULL ? &eval_job_of(eval)->lines : &monitors->within,
                 eval->session, eval->selected, part.args, part.count);
+        if (part.selects) databases_select(eval, part.database);
+        if (is_postponed(eval, parts, &part) != are_postponed) {
+            charge(eval, 1);
+            continue;
+        }
         if (part.count == 0) {
-            if (part.selects) databases_select(eval, part.database);
             if (part.publishes) add_message(eval, &part);
             buf_append(eval->out, part.args[0].data, part.args[0].size);
         } else if (!eval_nested(eval, part.args, part.count, eval->out)) {
-            if (eval->overflows || !eval_wants_more(eval)) break;
+            if (eval->overflows || !eval_wants_more(eval)) return false;
         }
-        is_long = eval->out->size - begin > reply_max(eval);
+        if (eval->out->size - begin > reply_max(eval)) return false;
         if (eval->write_set == NULL) continue;
-        if (eval_is_split(eval)) break;
+        if (eval_is_split(eval)) return false;
         eval_job_of(eval)->part_number++;
     }
+    return true;
+}
+
+/* The output has all replies from @begin on. Its last @postponed_size bytes are those of the postponed parts. */
+static void restore_order(struct eval *eval, const struct cmd_parts *parts, uint64_t begin,
+                          uint64_t postponed_size)
+{
+    struct buf *replies = eval_job_buf(eval, NULL);
+    uint64_t offsets[] = {0, eval->out->size - postponed_size - begin};
+    buf_append(replies, eval->out->data + begin, eval->out->size - begin);
+    eval->out->size = begin;
+    for (uint64_t at = begin_of(parts); at < end_of(parts);) {
+        struct cmd_part part;
+        uint64_t size = 0;
+        CHECK(next_part(eval, parts, &at, &part));
+        if (part.selects) databases_select(eval, part.database);
+        uint64_t *offset = &offsets[is_postponed(eval, parts, &part)];
+        const struct slice rest = slice_of(replies->data + *offset, replies->size - *offset);
+        /* The client's node supplies the reply of a local part. */
+        if (part.count == 0) size = part.args[0].size;
+        if (part.count > 0) CHECK(reply_scan(&(struct reply_scan){0}, rest, &size) == RESP_OK);
+        buf_append(eval->out, rest.data, size);
+        *offset += size;
+        charge(eval, 1 + size / WORK_BYTES_PER_UNIT);
+    }
+    eval_job_buf_close(eval, replies);
+}
+
+void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin)
+{
+    struct eval_mark mark;
+    const uint8_t selected = eval->selected;
+    uint64_t postponed_size = 0;
+    eval_mark_transaction(eval, &mark);
+    resp_put_array(eval->out, parts->count);
+    const uint64_t replies_begin = eval->out->size;
+    if (run_parts(eval, parts, false, begin) && parts->postpones_searches && !eval->waits) {
+        const uint64_t size = eval->out->size;
+        eval_job_of(eval)->only_searches = true;
+        databases_select(eval, selected);
+        (void)run_parts(eval, parts, true, begin); /* The cause of a failure is found below. */
+        postponed_size = eval->out->size - size;
+    }
+    bool is_long = eval->out->size - begin > reply_max(eval);
     if (planner_is_active(eval) && eval->command->kind == COMMAND_TRANSACTION && !eval->overflows &&
         !is_long) {
         planner_complete_exec(eval);
         is_long = eval->out->size - begin > reply_max(eval);
     }
     const bool is_split = eval_is_split(eval);
-    if (!eval->waits && !eval->overflows && !is_long && !is_split) return;
+    if (!eval->waits && !eval->overflows && !is_long && !is_split) {
+        if (postponed_size == 0 || replies_begin + postponed_size == eval->out->size) return;
+        databases_select(eval, selected);
+        restore_order(eval, parts, replies_begin, postponed_size);
+        return;
+    }
     eval_rollback(eval, &mark);
     if (eval->waits) return;
     eval->out->size = begin;
@@ -270,13 +334,13 @@ static bool is_valid_message(const struct eval *eval, const struct cmd_part *par
            part->args[1].size <= PUBSUB_CHANNEL_SIZE_MAX && part->args[2].size <= VALUE_SIZE_MAX;
 }
 
-static void note_part(const struct eval *eval, uint32_t number, bool is_search)
+static void note_search(const struct eval *eval, uint8_t database, struct cmd_parts *parts)
 {
-    eval->session->head.task.has_search |= is_search;
-    if (eval->write_set == NULL) return;
-    struct eval_job *state = eval_job_of(eval);
-    if (!state->ends_with_searches) state->searches_number = number;
-    state->ends_with_searches = is_search;
+    eval->session->head.task.has_search = true;
+    parts->postpones_searches = eval->write_set != NULL &&
+                                (eval->command->flags & CMD_WRITE) == 0 &&
+                                !traits_has(eval->command, TRAIT_BATCH);
+    parts->search_database = database;
 }
 
 /* Looks at the whole command before anything of it is carried out: another node sent it. */
@@ -289,6 +353,7 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
     *watches = (uint32_t)count;
     *parts = (struct cmd_parts){.first = 3 + 2 * *watches, .end = eval->count};
     const struct command *command = NULL;
+    uint8_t database = eval->selected;
     for (uint32_t i = 0; i < *watches; i++) {
         struct txn_token token;
         const struct slice key = eval->args[3 + 2 * i];
@@ -303,10 +368,10 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
         charge(eval, 1 + part.count / WORK_ELEMENTS_PER_UNIT);
         if (part.selects && eval->session->mode == CLIENT_MODE_CLUSTER) return false;
         if (part.publishes && !is_valid_message(eval, &part)) return false;
-        if (part.selects) note_part(eval, parts->count, false);
+        if (part.selects) database = part.database;
         if (part.count == 0) continue;
         command = command_find_again(part.args[0], command);
-        note_part(eval, parts->count, command != NULL && command->plan == PLAN_SEARCH);
+        if (command != NULL && command->plan == PLAN_SEARCH) note_search(eval, database, parts);
         if (command == NULL || !cmd_kv_txn_may_write(command, part.args, part.count)) continue;
         if ((eval->command->flags & CMD_WRITE) == 0) return false;
     }

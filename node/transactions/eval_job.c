@@ -166,8 +166,7 @@ static bool bypasses_snapshot(const struct eval *part)
 bool eval_job_only_searches(const struct eval *part)
 {
     const struct eval_job *state = eval_job_of(part);
-    return state->write_set.job->command->plan == PLAN_SEARCH ||
-           (state->ends_with_searches && state->part_number >= state->searches_number);
+    return state->write_set.job->command->plan == PLAN_SEARCH || state->only_searches;
 }
 
 /* Writers must not wait while the search @part executes. */

@@ -26,10 +26,8 @@ struct eval_job {
     struct commandstats_tally tally; /* Counted when the job has ended. */
     struct buf *bufs[10];            /* See eval_job_buf(). */
     uint32_t buf_count;
-    uint32_t part_number; /* Of the current part of an EXEC, from 0. */
-    /* The parts from that number on are all searches of one database. */
-    bool ends_with_searches;
-    uint32_t searches_number;
+    uint32_t part_number;          /* How many parts of an EXEC have been executed. */
+    bool only_searches;            /* The other parts are all searches of one database. */
     struct flushes_by_key flushes; /* Reported after the commit. */
     bool changes_libraries;        /* Its write set has a change of them. */
     bool flushes_scripts;          /* At the commit. */

@@ -17,15 +17,23 @@ from test_upgrade import build_release, make_leader, start_other
 
 PATIENCE = 120.0
 COUNT = 400
-SIZE = 20_000  # Together, more than the 6 MiB that a user's cursors may keep.
+LIMIT = 128 << 20
+SIZE = 20_000  # Together, more than the 3/64 of that limit that a user's cursors may keep.
 OPEN = "FT.AGGREGATE i * LOAD 2 @n @body SORTBY 1 @n WITHCURSOR COUNT 30".split()
 
 
-def body(n, size=SIZE):
-    return random.Random(n).randbytes(size // 2).hex().encode()
+def setUpModule():
+    global LIMIT, SIZE
+    if harness.sanitizer_flags():  # Its memory counts too.
+        LIMIT, SIZE = 4 * LIMIT, 4 * SIZE
+        os.environ["ASAN_OPTIONS"] = "exitcode=99:verify_asan_link_order=0:quarantine_size_mb=32"
 
 
-def fill(client, count=COUNT, size=SIZE):
+def body(n, size=None):
+    return random.Random(n).randbytes((size or SIZE) // 2).hex().encode()
+
+
+def fill(client, count=COUNT, size=None):
     for index in client.call("FT._LIST"):
         client.call("FT.DROPINDEX", index)
     client.call("FLUSHDB")
@@ -167,7 +175,7 @@ class Unsharded(Cases, unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(Cluster(3, memory_limit="128mb", **PATIENT))
+        cls.cluster = cls.enterClassContext(Cluster(3, memory_limit=LIMIT, **PATIENT))
 
     def test_an_export_is_lost_with_the_leader(self):
         client = next(self.databases())[0]
@@ -181,7 +189,7 @@ class Sharded(Cases, unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(ShardedCluster(3, shards=2, split=[0], memory_limit="128mb", handoff_after=1, **PATIENT))
+        cls.cluster = cls.enterClassContext(ShardedCluster(3, shards=2, split=[0], memory_limit=LIMIT, handoff_after=1, **PATIENT))
         cls.cluster.run("MOVE", 1, 1)
 
     def test_no_key_is_skipped_while_the_database_is_split_and_merged(self):
@@ -226,7 +234,7 @@ class Sharded(Cases, unittest.TestCase):
 class BesideRelease05(unittest.TestCase):
     def test_small_results_work_throughout_and_exports_once_all_nodes_are_upgraded(self):
         build_release("release-0.5")
-        cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, memory_limit="128mb", **PATIENT))
+        cluster = self.enterContext(ShardedCluster(3, shards=2, split=[0], start=False, memory_limit=LIMIT, **PATIENT))
         new, _, old = cluster.nodes
         old.bin = os.path.join(harness.TOP, "build/release-0.5/bin")
         cluster.start()
@@ -252,7 +260,7 @@ class BesideRelease05(unittest.TestCase):
 
 class LargerThanMemory(unittest.TestCase):
     def test_cold_documents_of_three_times_the_memory_limit(self):
-        count, size, limit = 2000, 200_000, 128 << 20
+        count, size, limit = 2000, 200_000, LIMIT
         cluster = self.enterContext(ShardedCluster(1, shards=1, memory_limit=limit, segment_size=None, **PATIENT))
         (node,) = cluster.nodes
         client = self.enterContext(node.client(PATIENCE))

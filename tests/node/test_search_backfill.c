@@ -1,4 +1,5 @@
 /* FT.ALTER extends an index in place, and the old fields stay searchable. */
+#include "node/engine/jobs/job_inner.h"
 #include "node/engine/shard.h"
 #include "node/search/indexer.h"
 #include "tests/node/search_fixture.h"
@@ -132,4 +133,52 @@ TEST(search_backfill, fields_that_do_not_fit_evict_nothing_and_reject_no_write)
 {
     run_out_of_memory("noeviction");
     run_out_of_memory("allkeys-lru");
+}
+
+/* The backfill overtakes the export while that loads a row. */
+TEST(search_backfill, an_export_keeps_the_document_of_its_row)
+{
+    char line[8000] = "FT.AGGREGATE i '@n:[280 299]' WITHCURSOR LOAD 1500";
+    for (int i = 0; i < 500; i++) (void)snprintf(line + strlen(line), 16, " @g AS c%d", i);
+    for (uint64_t delay = 150; delay < 280; delay += 9) {
+        fixture_open_sized(&node, MIB);
+        ask("FT.CREATE i SCHEMA g TAG n NUMERIC");
+        add_documents(2);
+        EXPECT_TEXT(ask(OLD_SEARCH), "300");
+        alter_slowly("t TEXT");
+        for (int i = 0; i < 20000 && the_index()->contents.partial_count > 60; i++)
+            fixture_run(&node, 1);
+        send_as(1, line);
+        indexer_find(node.core, the_index()->key)->retry_ms = node.now_ms + delay - 100;
+        EXPECT_HAS(reply_of(1), "c99 old");
+        fixture_close(&node);
+    }
+}
+
+TEST(search_backfill, it_slows_down_before_a_search_loses_its_snapshot)
+{
+    open_with_index(100);
+    ask("FT.ALTER i SCHEMA ADD t AS first TEXT");
+    EXPECT_TEXT(ask("FT.SEARCH i all LIMIT 0 0"), "300");
+    node.config.slice_units = 8;
+    node.config.snapshot_size_max = 160 * KIB;
+    send_as(1, "FT.AGGREGATE i * LOAD 1 @s GROUPBY 1 @g REDUCE SUM 1 @s AS sum");
+    const struct head_task *task = &node.clients[1].session->head.task;
+    for (int i = 0; i < 1000 && (task->job == NULL || task->job->pinned == NULL); i++)
+        fixture_run(&node, 1);
+    (void)distributed_restart_of(node.clients[1].session); /* Only such a session is parked. */
+    task->job->is_asleep = true;
+    node.config.slice_units = 100;
+    EXPECT_TEXT(ask("FT.ALTER i SCHEMA ADD n NUMERIC"), "OK");
+    fixture_run(&node, 100);
+    const uint64_t partial_count = the_index()->contents.partial_count;
+    fixture_run(&node, 800);
+    EXPECT_TRUE(indexer_is_backfilling(the_index()));
+    EXPECT_LT(the_index()->contents.partial_count, partial_count);
+    EXPECT_LT(0, node.core->shard->snapshots.index_size);
+
+    job_wake(task->job);
+    EXPECT_TEXT(reply_of(1), "1 g old sum 150");
+    EXPECT_TEXT(ask("FT.SEARCH i '@n:[0 inf]' LIMIT 0 0"), "300");
+    fixture_close(&node);
 }

@@ -28,7 +28,7 @@ static bool may_keep_lock(const struct job *job)
 {
     const struct shard *shard = job->eval.shard;
     const struct jobs *jobs = &shard->jobs;
-    /* FT.DROPINDEX DD, and a transaction that goes on with another command. */
+    /* FT.DROPINDEX DD, and a transaction that goes on to search another database. */
     if (!job->is_search) return true;
     if (job->write_set != NULL && !eval_job_only_searches(&job->write_set->whole)) return true;
 

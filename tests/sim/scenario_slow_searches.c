@@ -344,7 +344,8 @@ static void write_beside_transaction(uint32_t database)
     struct sim_session *searcher = connect_to(sim, 0, database);
     struct sim_session *writer = connect_to(sim, 1, database);
     EXPECT_TEXT(call(searcher, "WATCH watched"), OK_REPLY);
-    send_transaction(searcher, "HGET d1 n\r\n" SLOW "\r\n" SLOW, 3);
+    send_transaction(searcher,
+                     "HGET d1 n\r\n" SLOW "\r\nHGET d2 n\r\nPING\r\n" SLOW "\r\nHGET d3 n", 6);
     run_for(sim, 60);
     for (uint32_t i = 0; i < 6; i++) {
         sim_session_send(writer, "DEL d%u", i);
@@ -352,7 +353,8 @@ static void write_beside_transaction(uint32_t database)
     }
     EXPECT_TEXT(call(writer, "SET watched 1"), OK_REPLY);
     EXPECT_LT(0, search_job_count(sim));
-    EXPECT_TEXT(await_reply(searcher), "*3\r\n" ONE(1) SLOW_REPLY SLOW_REPLY);
+    EXPECT_TEXT(await_reply(searcher),
+                "*6\r\n" ONE(1) SLOW_REPLY ONE(2) "+PONG\r\n" SLOW_REPLY ONE(3));
     scenario_end(sim);
 }
 
@@ -374,6 +376,41 @@ TEST(slow_searches, a_later_command_of_the_transaction_sees_the_same_state)
     send_transaction(searcher, SLOW "\r\nDBSIZE", 2);
     run_for(sim, 60);
     EXPECT_TEXT(call(writer, "DEL d1"), ":1\r\n");
+    EXPECT_LT(0, search_job_count(sim));
     EXPECT_TEXT(await_reply(searcher), "*2\r\n" SLOW_REPLY ":604\r\n");
+    scenario_end(sim);
+}
+
+TEST(slow_searches, a_postponed_search_keeps_its_database_and_its_place_in_the_reply)
+{
+    struct sim *sim = begin_with_documents(12, SPLIT);
+    struct sim_session *client = connect_to(sim, 1, WHOLE);
+    EXPECT_TEXT(call(client, "FT.CREATE i SCHEMA n NUMERIC"), OK_REPLY);
+    EXPECT_TEXT(call(client, "HSET d1 n 7"), ":1\r\n");
+    send_transaction(
+        client,
+        "FT.SEARCH i * LIMIT 0 0\r\nSELECT 0\r\n" SLOW "\r\nHGET d1 n\r\nSELECT 1\r\nHGET d1 n", 6);
+    EXPECT_TEXT(await_reply(client),
+                "*6\r\n*1\r\n:1\r\n" OK_REPLY SLOW_REPLY ONE(1) OK_REPLY ONE(7));
+    EXPECT_TEXT(call(client, "HGET d1 n"), ONE(7));
+    scenario_end(sim);
+}
+
+TEST(slow_searches, a_transaction_keeps_no_key_while_it_waits_for_a_build)
+{
+    struct sim *sim = begin_with_documents(13, SPLIT);
+    struct sim_session *searcher = connect_to(sim, 0, SPLIT);
+    struct sim_session *writer = connect_to(sim, 1, SPLIT);
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        set_building(sim_core(sim, PARTICIPANT, i), true);
+    send_transaction(searcher, "GET counter\r\n" SLOW, 2);
+    for (uint32_t i = 0; i < 5; i++) {
+        run_for(sim, 33);
+        EXPECT_TEXT(call(writer, "SET counter 1"), OK_REPLY);
+    }
+    EXPECT_EQ(searcher->in.size, 0);
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        set_building(sim_core(sim, PARTICIPANT, i), false);
+    EXPECT_TEXT(await_reply(searcher), "*2\r\n" ONE(1) SLOW_REPLY);
     scenario_end(sim);
 }

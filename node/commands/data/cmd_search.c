@@ -18,7 +18,6 @@ static void reply_export(const struct search_result *result)
     const struct search_export export = {.result = result, .state = task_buf(eval)};
     struct buf *request = task_buf(eval);
     struct buf *rows = task_buf(eval);
-    if (eval->shard->snapshot != NULL) search_release(result->search);
     for (search_export_begin(&export); search_export_needs_rows(&export); rows->size = 0) {
         search_export_put_request(&export, 1, eval->protocol, request);
         search_export_load(result->search, buf_slice(request), rows);
@@ -97,6 +96,17 @@ static void run_query(struct search *search, uint8_t step, bool may_export, stru
     }
 }
 
+static uint8_t await_build(struct search *search)
+{
+    const struct eval *eval = search->eval;
+    const bool polls = eval->args[4].size == sizeof(uint32_t);
+    if (polls) search->field_count = get_u32(eval->args[4].data);
+    if (polls && !search_is_built(search)) return CMD_SEARCH_AWAIT;
+    search_await_build(search);
+    return CMD_SEARCH_SELECT |
+           (search_export_is_supported(eval->shard) ? SEARCH_EXPORT_STEP_FLAG : 0);
+}
+
 void cmd_search_shard_read(struct eval *eval)
 {
     struct search search;
@@ -123,11 +133,7 @@ void cmd_search_shard_read(struct eval *eval)
         search_await_writes(&search);
         search_info_encode(&search, result);
     } else {
-        if (eval->args[4].size == sizeof(uint32_t))
-            search.field_count = get_u32(eval->args[4].data);
-        search_await_build(&search);
-        buf_u8(result, CMD_SEARCH_SELECT |
-                           (search_export_is_supported(eval->shard) ? SEARCH_EXPORT_STEP_FLAG : 0));
+        buf_u8(result, await_build(&search));
     }
     search_release(&search);
     task_work(eval, result->size / 512);

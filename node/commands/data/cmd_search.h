@@ -17,9 +17,9 @@
 #define SEARCH_SHARD_COMMAND_AT 5u
 
 enum cmd_search_step {
-    /* Gets search.field_count as a u32 instead of statistics. Waits until the index has those fields, and returns the
-     * byte CMD_SEARCH_SELECT to announce that step. Release 0.4 returns an empty string, also for any step that it
-     * lacks. Release 0.6 may add SEARCH_EXPORT_STEP_FLAG. */
+    /* Waits until the index is built, and returns the byte CMD_SEARCH_SELECT to announce that step. Release 0.4
+     * returns an empty string, also for any step that it lacks. Release 0.6 may add SEARCH_EXPORT_STEP_FLAG. If it gets
+     * search.field_count as a u32 instead of statistics, it returns CMD_SEARCH_AWAIT rather than wait. */
     CMD_SEARCH_AWAIT = 'a',
     CMD_SEARCH_COUNT = 'c', /* Returns the statistics for scores. */
     CMD_SEARCH_LEGACY_SELECT =

@@ -6,8 +6,10 @@
  * (node/commands/data/cmd_search.h), and the coordinator merges them. */
 #include "node/acl/login.h"
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
+#include "node/runtime/context.h"
 #include "node/search/search_export.h"
 #include "node/search/search_open.h"
 #include "node/search/search_page.h"
@@ -16,6 +18,8 @@
 #include "node/transactions/planner/planner_inner.h"
 #include "node/transactions/twopc/operation_run.h"
 #include "storage/base/hash.h"
+
+#define BUILD_POLL_MS 20u
 
 static uint64_t possible_owners(struct planner *planner)
 {
@@ -84,12 +88,19 @@ struct abilities {
     bool may_export;
 };
 
-/* Call before locking: writers must not wait for the build of an index. False after an error reply. */
+/* Nobody must wait for the build of an index, so the job restarts until then, which frees its place and the keys of its
+ * earlier commands. False after an error reply. */
 static bool await_build(struct planner *planner, const struct search *search,
                         struct abilities *abilities)
 {
     const uint64_t shard_count = (uint64_t)__builtin_popcountll(possible_owners(planner));
     if (!ask_all(planner, search, CMD_SEARCH_AWAIT)) return false;
+    if (planner->data.size > 0 &&
+        memchr(planner->data.data, CMD_SEARCH_AWAIT, planner->data.size) != NULL) {
+        struct eval *job = planner->job;
+        job->session->head.task.restart->retry_ms = job->core->now_ms + BUILD_POLL_MS;
+        task_exit(job, TASK_WAITS);
+    }
     abilities->has_old_leader = planner->data.size < shard_count;
     abilities->may_export = !abilities->has_old_leader;
     for (uint64_t i = 0; i < planner->data.size; i++)

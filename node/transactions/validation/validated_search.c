@@ -207,7 +207,6 @@ static bool put_fields(struct search *search, struct reader plan, const struct f
     if (floor_is_obsolete(eval, floor)) return false;
     const bool has_cut = is_at_cut && search_open_cut(search, floor->revision);
     search_acquire(search);
-    search_release(search); /* Only its snapshot is needed. */
 
     const struct slice request = slice_of(plan.at, (uint64_t)(plan.end - plan.at));
     if (search->request.is_export) return put_first_rows(search, floor, has_cut, request, out);

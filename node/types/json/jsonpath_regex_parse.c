@@ -1,7 +1,8 @@
 /* jsonpath_regex_parse.c - compiles the syntax of Rust's regex crate to a Thompson automaton.
  *
- * Where PCRE2 documents another meaning for the same text, release 0.5 had that meaning, and it stays. This parser then
- * follows PCRE2, as for `[a&&b]` and `\<`, or fails and leaves the pattern to the backtracker, as for `a++`.
+ * Classes and anchors have Rust's meaning. Where PCRE2 reads the same text as another construct, release 0.5 did too,
+ * and that stays. This parser then follows PCRE2, as for `[a&&b]` and `\<`, or fails and leaves the pattern to the
+ * backtracker, as for `a++`.
  *
  * Jumps are relative, so the states of an item can be moved and copied. */
 #include "node/types/json/jsonpath_regex_inner.h"
