@@ -135,6 +135,13 @@ MUTANTS = [
         BACKFILL,
     ),
     (
+        "index: a restart builds the fields of an unfinished backfill",
+        "node/search/indexer_sizes.c",
+        "count > 0 && count < declared ?",
+        "false ?",
+        BACKFILL,
+    ),
+    (
         "index: a backfill takes the memory of writes",
         "node/search/indexer_memory.c",
         "if (indexer->is_backfilling)",

@@ -59,6 +59,20 @@ MUTANTS = [
         scenario("a_later_command"),
     ),
     (
+        "slow searches: one in a transaction takes no turn",
+        "node/engine/jobs/job_schedule.c",
+        "part != NULL ? arena_size",
+        "false ? arena_size",
+        UNIT,
+    ),
+    (
+        "slow searches: one in a transaction blocks the event loop",
+        "node/search/search_access.c",
+        "job_of(eval) == NULL && eval->task->units >",
+        "false && eval->task->units >",
+        UNIT,
+    ),
+    (
         "slow searches: a postponed search replies last",
         "node/transactions/cmd_txn.c",
         "postponed_size == 0 ||",

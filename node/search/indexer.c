@@ -235,9 +235,11 @@ static void update(struct indexer *indexer, struct indexer_index *index, struct 
                               .schema = &schema,
                               .draft = &indexer->draft,
                               .previous = index->contents.slots[entry->slot].document};
-    const uint32_t missing_count = extract.previous != NULL ? schema_declared_count(&schema) -
-                                                                  extract.previous->field_count
-                                                            : 0;
+    const uint32_t declared = schema_declared_count(&schema);
+    const uint32_t first_count = index->is_building ? index->backfill.complete_count : declared;
+    const uint32_t missing_count = declared - (extract.previous != NULL
+                                                   ? extract.previous->field_count
+                                                   : first_count);
     const bool is_unchanged = indexer_defer_later_changes(indexer->core, index, entry);
     enum update_outcome outcome = UPDATE_INDEXED;
     indexer_extend_fences(indexer, index);
@@ -399,8 +401,21 @@ static uint64_t id_of(const struct core *core, const struct indexer_index *index
     return hash64(parts, sizeof parts);
 }
 
-/* NULL if @definition is not valid. */
-static struct indexer_index *add(struct indexer *indexer, struct slice key, struct slice definition)
+/* An index is built with the fields that it is known to have had. The others may not fit, and are backfilled. */
+static uint32_t first_field_count(struct indexer *indexer, const struct indexer_index *index,
+                                  const struct indexer_index *predecessor)
+{
+    const uint32_t logged = indexer_logged_field_count(indexer, index);
+    if (predecessor == NULL || predecessor->is_flushed || indexer_is_optional(predecessor) ||
+        !slice_has_prefix(index->definition, predecessor->definition))
+        return logged;
+    return predecessor->backfill.complete_count < logged ? predecessor->backfill.complete_count
+                                                         : logged;
+}
+
+/* NULL if @definition is not valid. @predecessor may be NULL. */
+static struct indexer_index *add(struct indexer *indexer, struct slice key, struct slice definition,
+                                 const struct indexer_index *predecessor)
 {
     const struct shard *shard = indexer->core->shard;
     char error[ARGUMENTS_ERROR_SIZE];
@@ -422,7 +437,8 @@ static struct indexer_index *add(struct indexer *indexer, struct slice key, stru
         return NULL;
     }
     index->scope = indexer_scope(index);
-    index->backfill.built_count = index->backfill.complete_count = schema_declared_count(schema);
+    index->backfill.built_count = index->backfill.complete_count = first_field_count(indexer, index,
+                                                                                     predecessor);
     index->expected_count = count_keys(indexer, index);
     if (!store_changes(shard->store)->rebuild.has_caught_up) checkpoint_begin_load(indexer, index);
     return index;
@@ -513,7 +529,7 @@ static void read_definitions(struct indexer *indexer)
         if (read_definition(shard, entry, index, &value) != OK) {
             is_complete = false;
         } else if (!keep(indexer, index, value)) {
-            struct indexer_index *added = add(indexer, key, value);
+            struct indexer_index *added = add(indexer, key, value, index);
             is_complete &= added != NULL;
             if (added != NULL) set_origin(shard, added, index, keydir_info(entry).revision);
         } else {
@@ -636,7 +652,7 @@ static void yield_to_writes(struct indexer *indexer, struct indexer_index *index
         !list_empty(&indexer->retired) || !memory_is_full(shard) ||
         eviction_frees_index(&shard->eviction))
         return;
-    struct indexer_index *successor = add(indexer, index->key, index->definition);
+    struct indexer_index *successor = add(indexer, index->key, index->definition, index);
     CHECK(successor != NULL); /* It has been parsed before. */
     successor->has_yielded = true;
     successor->definition_revision = index->definition_revision;

@@ -48,8 +48,8 @@ bool indexer_begin_backfill(struct indexer *indexer, struct indexer_index *index
 
 bool indexer_backfill_may_run(const struct indexer *indexer, const struct indexer_index *index)
 {
-    return indexer_is_backfilling(index) && index->stall == INDEXER_RUNNING &&
-           indexer->core->now_ms >= index->backfill.retry_ms;
+    return indexer_is_backfilling(index) && !index->is_building &&
+           index->stall == INDEXER_RUNNING && indexer->core->now_ms >= index->backfill.retry_ms;
 }
 
 static bool is_complete(const struct indexer_index *index)
@@ -61,7 +61,7 @@ static bool is_complete(const struct indexer_index *index)
 bool indexer_backfill_is_due(const struct indexer *indexer, const struct indexer_index *index)
 {
     const struct search_index *contents = &index->contents;
-    if (indexer_is_backfilling(index) && is_complete(index)) return true;
+    if (indexer_is_backfilling(index) && !index->is_building && is_complete(index)) return true;
     return indexer_backfill_may_run(indexer, index) &&
            indexer->core->now_ms >= index->backfill.yield_ms &&
            indexer->core->stats.turns_total >= index->backfill.resume_turn &&

@@ -136,6 +136,8 @@ void indexer_estimate_close(struct indexer_estimate *estimate);
 
 /* Returns the memory that @index is entitled to and has yet to take. Updates indexer_index.is_new from the log. */
 uint64_t indexer_missing_size(struct indexer *indexer, struct indexer_index *index);
+/* The number of fields that all documents of @index had on the leader. */
+uint32_t indexer_logged_field_count(struct indexer *indexer, const struct indexer_index *index);
 /* Does nothing unless this replica leads. */
 void indexer_log_sizes(struct indexer *indexer);
 

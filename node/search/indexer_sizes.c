@@ -2,14 +2,16 @@
  *
  *   key     RESERVED_PREFIX "index-size:", u8 database, the name of the index
  *   value   0 u64 schema.created_index   8 u64 size in this shard; 0: the index has never been complete
+ *           16 u32 the number of fields that all documents have, only during a backfill
  *
- * Indexes that are too small to matter have no record. */
+ * Indexes that are too small to matter need no record. */
 #include "node/engine/shard.h"
 #include "node/search/indexer_inner.h"
 
 #define PREFIX RESERVED_PREFIX "index-size:"
 #define PREFIX_SIZE (sizeof PREFIX - 1)
 #define RECORD_SIZE 16u
+#define BACKFILL_RECORD_SIZE 20u /* Release 0.5 ignores such a record. */
 #define RECORDS_MAX 1024u
 #define ERROR_SHARE                                                                                \
     256u /* Of the limit: by this much the records of a node may be outdated in total. */
@@ -26,14 +28,30 @@ static struct slice record_key(struct indexer *indexer, const struct indexer_ind
     return buf_slice(key);
 }
 
-static uint64_t logged_size(struct indexer *indexer, const struct indexer_index *index)
+/* Empty if there is none. */
+static struct slice find_record(struct indexer *indexer, const struct indexer_index *index)
 {
     const struct keydir_entry *entry = keydir_find(store_keys(indexer->core->shard->store),
                                                    record_key(indexer, index));
     const struct slice value = entry != NULL ? keydir_info(entry).inline_value : slice_text("");
-    if (value.size != RECORD_SIZE || get_u64(value.data) != index->contents.schema.created_index)
-        return NO_RECORD;
-    return get_u64(value.data + 8);
+    const bool is_valid = (value.size == RECORD_SIZE || value.size == BACKFILL_RECORD_SIZE) &&
+                          get_u64(value.data) == index->contents.schema.created_index;
+    return is_valid ? value : slice_text("");
+}
+
+static uint64_t logged_size(struct indexer *indexer, const struct indexer_index *index)
+{
+    const struct slice record = find_record(indexer, index);
+    return record.size > 0 ? get_u64(record.data + 8) : NO_RECORD;
+}
+
+uint32_t indexer_logged_field_count(struct indexer *indexer, const struct indexer_index *index)
+{
+    const struct slice record = find_record(indexer, index);
+    const uint32_t declared = schema_declared_count(&index->contents.schema);
+    const uint32_t count = record.size == BACKFILL_RECORD_SIZE ? get_u32(record.data + RECORD_SIZE)
+                                                               : declared;
+    return count > 0 && count < declared ? count : declared;
 }
 
 uint64_t indexer_missing_size(struct indexer *indexer, struct indexer_index *index)
@@ -93,14 +111,21 @@ void indexer_log_sizes(struct indexer *indexer)
     INDEXER_EACH(index, &indexer->indexes)
     {
         const uint64_t logged = logged_size(indexer, index);
-        uint8_t value[RECORD_SIZE];
+        uint8_t value[BACKFILL_RECORD_SIZE];
         CHECK(index_count > 0);
-        if (!is_outdated(index, logged, memory_index_limit(shard) / ERROR_SHARE / index_count))
+        const bool has_other_fields = !index->is_building &&
+                                      indexer_logged_field_count(indexer, index) !=
+                                          index->backfill.complete_count;
+        if (!has_other_fields &&
+            !is_outdated(index, logged, memory_index_limit(shard) / ERROR_SHARE / index_count))
             continue;
         if (logged == NO_RECORD && ++record_count > RECORDS_MAX) continue;
         put_u64(value, index->contents.schema.created_index);
         put_u64(value + 8, index->is_building ? 0 : index->measured_size + 1);
-        shard_put_own(shard, record_key(indexer, index), slice_of(value, sizeof value));
+        put_u32(value + RECORD_SIZE, index->backfill.complete_count);
+        shard_put_own(
+            shard, record_key(indexer, index),
+            slice_of(value, indexer_is_backfilling(index) ? BACKFILL_RECORD_SIZE : RECORD_SIZE));
     }
     indexer->core->more |= shard->own_number == shard->batches.open->number;
 }

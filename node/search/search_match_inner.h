@@ -51,7 +51,8 @@ struct search_step {
     bool is_read;    /* A leaf is read from postings. Otherwise a window lets all documents pass. */
     bool is_exact;   /* A window decides the subtree. */
     bool adds_score; /* The subtree can have a score. */
-    uint64_t *bitmap; /* The slots of a leaf that is read, but not bound; else NULL. */
+    uint64_t *bitmap; /* The slots of a leaf that is read beforehand; else NULL. */
+    uint32_t *counts; /* Its frequency in each slot, if windows score it; else NULL. */
     uint32_t due;     /* Its bindings with postings up to the current window. */
     /* Scores. */
     bool is_scored;

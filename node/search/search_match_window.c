@@ -1,7 +1,8 @@
 /* search_match_window.c - see search_match_inner.h.
  *
  * A window evaluates the filter in postfix order, on a stack of bitmaps and scores. A calendar lists each binding under
- * the next window in which it has a posting, so a term costs nothing elsewhere.
+ * the next window in which it has a posting, so a term costs nothing elsewhere. A leaf with very many terms is
+ * instead read beforehand, one term after the other, because each window would miss the CPU's cache for each of them.
  *
  * A slot that changes meanwhile can get any result, since it is ignored at the end. */
 #include "node/search/search_match_inner.h"
@@ -11,6 +12,8 @@
 #define WINDOW_WORDS (WINDOW_SLOTS / 64)
 #define STEPS_PER_SEEK 16u
 #define STEPS_PER_SCORE 3u
+#define SLOTS_PER_WIDE_BINDING 32u
+#define PREFETCH_DISTANCE 8u
 
 /* Visits the offset of each bit that is set in a bitmap. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): a declaration takes none. */
@@ -86,6 +89,19 @@ static void schedule_leaf(struct search_match *match, const struct search_window
     }
 }
 
+/* For a frequency that is too high for its posting. */
+static NOINLINE uint32_t count_occurrences(struct search_match *match, uint32_t slot, uint32_t id)
+{
+    const struct search_document *document = match->index->slots[slot].document;
+    uint32_t count = 0;
+    if (document == NULL) return 0;
+    const uint32_t *ids = search_occurrences_of(document);
+    const uint32_t end = document->occurrence_count;
+    for (uint32_t i = 0; i < end; i++) count += ids[i] == id;
+    match->steps_done += end / 8;
+    return count;
+}
+
 static void mark_slot(const struct search_window *window, const struct search_step *step,
                       uint32_t slot)
 {
@@ -99,12 +115,45 @@ static void mark_term(struct search_match *match, const struct search_window *wi
 {
     for (uint32_t slot = 0;;) {
         const struct postings_run run = postings_seek(&term->postings, slot);
-        const bool is_last = run.at == run.end || !term->postings.is_split;
-        for (const struct posting *at = run.at; at < run.end; at++)
-            mark_slot(window, step, at->slot);
-        if (!is_last) slot = run.end[-1].slot + 1;
-        charge(match, 2 + (uint64_t)(run.end - run.at));
+        const struct posting *at = run.at;
+        while (at < run.end) {
+            const struct posting posting = *at++;
+            mark_slot(window, step, posting.slot);
+            if (step->counts == NULL || posting.slot >= window->slot_count) continue;
+            const bool is_exact = posting.frequency < POSTINGS_FREQUENCY_MAX;
+            step->counts[posting.slot] += is_exact
+                                              ? posting.frequency
+                                              : count_occurrences(match, posting.slot, term->id);
+            if (!is_exact) break; /* That work is due to be charged. */
+        }
+        const bool is_last = at == run.end && (run.at == run.end || !term->postings.is_split);
+        if (!is_last) slot = at[-1].slot + 1;
+        charge(match, 2 + (uint64_t)(at - run.at));
         if (is_last) return;
+    }
+}
+
+static bool is_wide(const struct search_match *match, const struct search_window *window,
+                    uint32_t at)
+{
+    return match->query->nodes[at].kind >= SEARCH_FUZZY &&
+           match->steps[at].binding_count >
+               WALK_BATCH + window->slot_count / SLOTS_PER_WIDE_BINDING;
+}
+
+static void mark_bindings(struct search_match *match, const struct search_window *window,
+                          struct search_step *step)
+{
+    if (step->is_scored && window->tallies != NULL)
+        step->counts = search_match_zeros(match, window->slot_count * sizeof *step->counts);
+    for (uint32_t i = 0; i < step->binding_count; i++) {
+        const struct search_binding *binding = search_binding_at(match, step->first_binding + i);
+        if (i + 2 * PREFETCH_DISTANCE < step->binding_count) {
+            __builtin_prefetch(binding[2 * PREFETCH_DISTANCE].term);
+            __builtin_prefetch(binding[PREFETCH_DISTANCE].term->postings.items);
+        }
+        mark_term(match, window, step, binding->term);
+        charge(match, STEPS_PER_TERM);
     }
 }
 
@@ -113,6 +162,10 @@ static void fill_bitmap(struct search_match *match, const struct search_window *
     const struct search_node *node = &match->query->nodes[at];
     struct search_step *step = &match->steps[at];
     step->bitmap = search_match_zeros(match, window_count(window) * (WINDOW_SLOTS / UINT64_C(8)));
+    if (step->is_bound) {
+        mark_bindings(match, window, step);
+        return;
+    }
     if (node->kind == SEARCH_KEYS) {
         for (uint32_t i = 0; i < node->term_count; i++) {
             task_work(match->eval, 1 + node->terms[i].size / KIB);
@@ -173,7 +226,7 @@ struct search_window *search_match_create_window(struct search_match *match, enu
     allocate_stack(match, window);
     for (uint32_t at = 0; at < match->query->node_count; at++) {
         if (!match->steps[at].is_read) continue;
-        if (match->steps[at].is_bound) {
+        if (match->steps[at].is_bound && !is_wide(match, window, at)) {
             schedule_leaf(match, window, at);
         } else {
             fill_bitmap(match, window, at);
@@ -188,19 +241,6 @@ static uint32_t window_end(const struct search_window *window)
 {
     return window->slot_count - window->base < WINDOW_SLOTS ? window->slot_count
                                                             : window->base + WINDOW_SLOTS;
-}
-
-/* For a frequency that is too high for its posting. */
-static NOINLINE uint32_t count_occurrences(struct search_match *match, uint32_t slot, uint32_t id)
-{
-    const struct search_document *document = match->index->slots[slot].document;
-    uint32_t count = 0;
-    if (document == NULL) return 0;
-    const uint32_t *ids = search_occurrences_of(document);
-    const uint32_t end = document->occurrence_count;
-    for (uint32_t i = 0; i < end; i++) count += ids[i] == id;
-    match->steps_done += end / 8;
-    return count;
 }
 
 /* Returns where it has stopped: at @end or the end of @run, or earlier if the work is due to be charged. */
@@ -301,6 +341,21 @@ static void score_leaf(struct search_match *match, uint32_t at, struct operand *
     charge(match, count * STEPS_PER_SCORE);
 }
 
+static void score_counts(struct search_match *match, uint32_t at, struct operand *result)
+{
+    const struct search_window *window = match->window;
+    const uint32_t *lengths = match->index->lengths;
+    EACH_BIT(offset, result->bits)
+    {
+        const uint64_t slot = window->base + offset;
+        window->tallies[offset].counts[SEARCH_FORM_EXACT] = match->steps[at].counts[slot];
+        window->tallies[offset].length = lengths != NULL && slot < match->index->slot_count
+                                             ? lengths[slot]
+                                             : 0;
+    }
+    score_leaf(match, at, result);
+}
+
 /* Only the slots of the window have scores. */
 static void set_all(const struct search_window *window, uint64_t *bits)
 {
@@ -323,6 +378,7 @@ static void evaluate_leaf(struct search_match *match, uint32_t at, struct operan
     }
     if (step->bitmap != NULL) {
         memcpy(result->bits, step->bitmap + window->base / 64, sizeof result->bits);
+        if (is_scored && step->counts != NULL) score_counts(match, at, result);
         return;
     }
 

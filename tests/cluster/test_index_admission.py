@@ -5,6 +5,7 @@ import concurrent.futures
 import os
 import random
 import subprocess
+import time
 import unittest
 
 import harness
@@ -57,6 +58,27 @@ class AlteredIndex(Case):
                     fill(client)
                 node.terminate()  # The values are cold afterwards.
                 self.assert_only_the_title_fits(self.connect(node.start().wait_serving(60)))
+
+    def test_fields_that_no_longer_fit_cost_nothing_after_a_restart_either(self):
+        """The field fits in one index. The second estimate ends long before the first backfill has taken its memory."""
+        def check(client):
+            replies = client.pipeline([("FT.SEARCH", name, "word") for name in ("notes", "copy")])
+            self.assertIn("OOM the fields", str(replies))
+            self.assertEqual([[15_000], [15_000], 15_000],
+                             client.pipeline([COUNT_NOTES, "FT.SEARCH copy @kind:{note} LIMIT 0 0".split(), ("DBSIZE",)]))
+
+        for policy in "noeviction", "allkeys-lru":
+            with self.subTest(policy), Cluster(1, **SMALL) as cluster:
+                (node,), chooser = cluster.nodes, random.Random(1)
+                client = self.connect(node)
+                client.call("CONFIG", "SET", "maxmemory-policy", policy)
+                run(client, [("FT.CREATE", name, "SCHEMA", "kind", "TAG") for name in ("notes", "copy")])
+                run(client, (("HSET", key, "kind", "note", "text", chooser.randbytes(66).hex(" ", 6)) for key in range(15_000)))
+                run(client, [ADD_TEXT, "FT.ALTER copy SCHEMA ADD text TEXT".split()])
+                check(client)
+                time.sleep(0.5)  # The leader logs the backfill at its next tick.
+                node.terminate()
+                check(self.connect(node.start().wait_serving(60)))
 
     def test_a_large_text_with_a_small_vocabulary_fits(self):
         """If each word were new, as nearly all are in the first documents, the index would take 200 MB."""

@@ -166,7 +166,7 @@ class Cases:
             for node in self.cluster.nodes * 3:
                 with node.client(PATIENCE) as leaver:
                     leaver.call("SELECT", database)
-                    leaver.send("FT.CURSOR", "READ", "i", cursor)
+                    leaver.send("FT.CURSOR", "READ", "i", cursor, "COUNT", 1)  # It may be late, but not take the last row.
             self.assertEqual(COUNT - 1, numbers(read([[0], cursor], clients))[-1])
 
 

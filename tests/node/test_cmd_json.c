@@ -542,7 +542,8 @@ TEST(json, a_change_cannot_exceed_the_limits)
     expect_reply(&fixture, "JSON.SET k $[0] %", nested(127), "+OK");
     expect_reply(
         &fixture, "JSON.DEL k $..*..*..*..*..*", NULL,
-        "-TOOBIG the path has too many matches or takes too long: use a more specific path");
+        "-TOOBIG the path has too many matches or takes too long: use a more specific path, "
+        "or a simpler regular expression");
     expect_reply(&fixture, "JSON.DEBUG MEMORY k", NULL, ":262");
     fixture_close(&fixture);
     release();

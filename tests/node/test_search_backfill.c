@@ -129,6 +129,21 @@ static void run_out_of_memory(const char *policy)
     fixture_close(&node);
 }
 
+TEST(search_backfill, a_restart_builds_the_old_fields_first)
+{
+    open_with_index(100);
+    alter_slowly("t TEXT");
+    fixture_run(&node, 300);
+    EXPECT_TRUE(indexer_is_backfilling(the_index()));
+    fixture_restart(&node);
+    node.config.slice_units = 8;
+    EXPECT_TEXT(ask(OLD_SEARCH), "300");
+    EXPECT_TRUE(indexer_is_backfilling(the_index()));
+    node.config.slice_units = CONFIG_SLICE_UNITS;
+    EXPECT_TEXT(ask("FT.SEARCH i all LIMIT 0 0"), "300");
+    fixture_close(&node);
+}
+
 TEST(search_backfill, fields_that_do_not_fit_evict_nothing_and_reject_no_write)
 {
     run_out_of_memory("noeviction");

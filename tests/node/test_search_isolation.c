@@ -121,6 +121,29 @@ static void suspend_large_search(int client)
     job_of(client)->is_asleep = true;
 }
 
+TEST(search_isolation, a_search_in_a_transaction_takes_its_turn_too)
+{
+    begin_with_large_values();
+    suspend_large_search(1);
+    post(2, "multi\r\n" LARGE_SEARCH "\r\nexec");
+    pass(2000);
+    assert_non_null(job_of(2));
+    job_wake(job_of(1));
+    EXPECT_BEGINS(answer(1), "*2001 :1000 ");
+    EXPECT_BEGINS(answer(2), "+OK +QUEUED *1 *2001 :1000 ");
+    end();
+}
+
+TEST(search_isolation, a_transaction_searches_inline_for_only_one_slice)
+{
+    begin_with_large_values();
+    const uint64_t count = shard()->snapshots.read_count;
+    EXPECT_BEGINS(ask("multi\r\nft.aggregate i * load 1 @t groupby 1 @t\r\nexec"),
+                  "+OK +QUEUED *1 *2 :1 ");
+    EXPECT_EQ(shard()->snapshots.read_count, count + 1);
+    end();
+}
+
 TEST(search_isolation, a_large_search_holds_back_only_other_large_searches)
 {
     begin_with_large_values();

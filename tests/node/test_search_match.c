@@ -174,6 +174,18 @@ TEST(search_match, a_frequency_beyond_its_posting_is_exact)
     fixture_close(&node);
 }
 
+TEST(search_match, a_pattern_with_very_many_terms_sums_their_frequencies)
+{
+    fixture_open_sized(&node, MIB);
+    ask("FT.CREATE i SCHEMA t TEXT");
+    ask("%s", "EVAL \"for i = 1, 200 do redis.call('HSET', i, 't', 'w' .. i .. ' other') end\" 0");
+    for (uint32_t count = 254; count < 257; count++)
+        ask("EVAL \"redis.call('HSET', 'k:%u', 't', ('w7 y '):rep(%u) .. 'w8')\" 0", count, count);
+    EXPECT_TEXT(ask("FT.SEARCH i w* SCORER DISMAX" SCORED "4"),
+                "203 k:256 257 k:255 256 k:254 255 1 1");
+    fixture_close(&node);
+}
+
 TEST(search_match, an_expired_field_passes_a_negation)
 {
     fixture_open_sized(&node, MIB);

@@ -88,7 +88,7 @@ struct jsonpath_matches cmd_json_select(const struct json_call *call, const stru
     const struct jsonpath_matches matches = jsonpath_select(&call->context, path, call->document);
     if (matches.exceeds_limit)
         task_fail(call->eval, "TOOBIG the path has too many matches or takes too long: use a more "
-                              "specific path");
+                              "specific path, or a simpler regular expression");
     return matches;
 }
 

@@ -1,6 +1,7 @@
 #include "node/engine/jobs/job_schedule.h"
 
 #include "node/engine/jobs/job_inner.h"
+#include "node/engine/jobs/write_set.h"
 #include "node/engine/locks/lock_waiter.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
@@ -20,6 +21,13 @@ static struct job **large_job_of(const struct job *job)
     return job->is_search ? &jobs->large_search : &jobs->large_reader;
 }
 
+/* A command of a transaction has a task of its own. */
+static uint64_t memory_of(const struct job *job)
+{
+    const struct task *part = job->write_set != NULL ? job->write_set->part : NULL;
+    return arena_size(&job->task.arena) + (part != NULL ? arena_size(&part->arena) : 0);
+}
+
 bool job_schedule_has_memory(struct job *job)
 {
     const struct shard *shard = job->eval.shard;
@@ -27,7 +35,7 @@ bool job_schedule_has_memory(struct job *job)
     if (!job->reads_snapshot || job_is_distributed(job)) return true;
 
     /* Searches that have not fit together take turns. */
-    const bool is_large = arena_size(&job->task.arena) > shard->config->memory_size / LARGE_SHARE ||
+    const bool is_large = memory_of(job) > shard->config->memory_size / LARGE_SHARE ||
                           job->eval.session->head.task.shortage_count > 0;
     struct job **large = large_job_of(job);
     if (is_large && *large == NULL) *large = job;
