@@ -6,12 +6,6 @@
 #define BLOCK_COUNT_MAX 256u
 #define GROWTH_STEP 16u
 
-/* A block is not empty. It covers the slots up to the next block. */
-struct postings_block {
-    uint32_t first_slot;  /* None of its postings has a lower one; 0 in the first block. */
-    struct postings list; /* Not split. */
-};
-
 /* ---- lists that are not split ---------------------------------------------------------------- */
 
 static struct posting *items_of(const struct postings *list)

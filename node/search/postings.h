@@ -28,6 +28,12 @@ struct postings {
     uint32_t is_split : 1;
 };
 
+/* A block is not empty. It covers the slots up to the next block. */
+struct postings_block {
+    uint32_t first_slot;  /* None of its postings has a lower one; 0 in the first block. */
+    struct postings list; /* Not split. */
+};
+
 /* Adjacent postings. */
 struct postings_run {
     const struct posting *at, *end;
@@ -36,11 +42,20 @@ struct postings_run {
 /* Returns some of the postings from @slot on, beginning with the first; none only if there are none. */
 struct postings_run postings_seek(const struct postings *postings, uint32_t slot);
 
-/* Begins to load what an append will read. */
-static inline void postings_prefetch(const struct postings *postings)
+/* These begin to load what an append will read. The second reads what the first has loaded. They are inlined, because
+ * gcc would remove the calls of a function that only prefetches. */
+static inline __attribute__((always_inline)) void postings_prefetch(const struct postings *postings)
 {
-    if (!postings->is_split && postings->capacity > 1)
+    if (postings->is_split) {
+        __builtin_prefetch(&postings->blocks[postings->capacity - 1].list);
+    } else if (postings->capacity > 1) {
         __builtin_prefetch(postings->items + postings->count - 1);
+    }
+}
+static inline __attribute__((always_inline)) void
+postings_prefetch_block(const struct postings *postings)
+{
+    if (postings->is_split) postings_prefetch(&postings->blocks[postings->capacity - 1].list);
 }
 
 /* These adjust @size by the memory that they allocate or free. */

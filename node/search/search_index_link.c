@@ -6,6 +6,7 @@
 #define NEW_TERM_UNITS (4u + STEMMER_UNITS)
 #define RETIRED_TERM_UNITS (2u + STEMMER_UNITS) /* Also pays for freeing it later. */
 #define BATCH_COUNT 32u                         /* Of occurrences whose cache misses overlap. */
+#define PREFETCH_COUNT_MAX 1024u
 #define KEPT_TALLIES_SIZE (64u * KIB)
 
 struct occurrences {
@@ -51,9 +52,8 @@ static struct tally *create_tallies(const struct search_link *link, uint64_t cou
 }
 
 static struct tally *find_tally(const struct search_index *index, struct tally *tallies,
-                                uint64_t count, uint32_t id)
+                                uint64_t count, struct slice word)
 {
-    const struct slice word = search_term_text(search_term_bytes(search_term_at(index, id)));
     const uint64_t hash = hash64_seeded(word.data, word.size, index->hash_seed) | 1;
     uint64_t slot = (hash >> 32) * count >> 32;
     while (tallies[slot].hash != 0 && tallies[slot].hash != hash)
@@ -62,12 +62,22 @@ static struct tally *find_tally(const struct search_index *index, struct tally *
     return &tallies[slot];
 }
 
-/* A word has a term for each field, so this counts by its text. */
+static uint32_t text_field_count(const struct search_link *link)
+{
+    uint32_t count = 0;
+    for (uint32_t field = 0; field < link->added->field_count; field++)
+        count += link->index->schema.fields[field].kind == SCHEMA_TEXT &&
+                 occurrences_in(link->added, field).count > 0;
+    return count;
+}
+
+/* A word has a term for each field, so several fields are counted by the text of their terms. */
 static double greatest_frequency(const struct search_link *link)
 {
     const struct search_index *index = link->index;
     const uint64_t count = 2 * (uint64_t)link->added->word_count + 1;
     struct tally *tallies = create_tallies(link, count);
+    const bool counts_ids = text_field_count(link) == 1;
     double greatest = 0;
     for (uint32_t field = 0; field < link->added->field_count; field++) {
         const struct occurrences words = occurrences_in(link->added, field);
@@ -76,7 +86,10 @@ static double greatest_frequency(const struct search_link *link)
              i++) {
             document_charge(link->context, i % 16 == 15);
             if (words.ids[i] == SEARCH_GAP) continue;
-            struct tally *tally = find_tally(index, tallies, count, words.ids[i]);
+            const struct slice word = counts_ids ? slice_of(&words.ids[i], sizeof *words.ids)
+                                                 : search_term_text(search_term_bytes(
+                                                       search_term_at(index, words.ids[i])));
+            struct tally *tally = find_tally(index, tallies, count, word);
             tally->frequency += weight;
             if (tally->frequency > greatest) greatest = tally->frequency;
         }
@@ -149,6 +162,10 @@ static void tally_terms(const struct search_link *link, struct occurrences new)
         if (new.ids[i] == SEARCH_GAP) continue;
         struct search_term *term = search_term_at(link->index, new.ids[i]);
         if (term->tally++ == 0) postings_prefetch(&term->postings);
+    }
+    for (uint32_t i = 0; i < new.count &&i < PREFETCH_COUNT_MAX; i++) {
+        if (new.ids[i] != SEARCH_GAP)
+            postings_prefetch_block(&search_term_at(link->index, new.ids[i])->postings);
     }
 }
 

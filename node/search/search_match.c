@@ -4,9 +4,10 @@
 #include "node/search/search_nearest.h"
 #include "storage/base/check.h"
 
-#define PREFETCH_DISTANCE UINT64_C(8)
+#define PREFETCH_DISTANCE UINT64_C(16)
 #define PREFETCH_SIZE 1024u /* Of a document that will be tested. */
 #define CACHE_LINE_SIZE 64u
+#define MEMCMP_LOAD_SIZE 32u /* Even of a shorter key. */
 #define ZEROS_STEP_SIZE (64u * KIB)
 
 void *search_match_zeros(struct search_match *match, uint64_t size)
@@ -163,7 +164,11 @@ static inline __attribute__((always_inline)) void prefetch(const struct search_m
     const struct search_document *near = candidate_at(match, match->next + PREFETCH_DISTANCE / 2);
     if (near == NULL) return;
     /* KNN needs few of the keys. */
-    if (match->query->vector == NULL) __builtin_prefetch(search_document_key(near).data);
+    if (match->query->vector == NULL) {
+        const uint8_t *key = search_document_key(near).data;
+        __builtin_prefetch(key);
+        __builtin_prefetch((const void *)((uintptr_t)key + MEMCMP_LOAD_SIZE - 1));
+    }
     const uint8_t *rest = (const uint8_t *)near + search_data_end(near);
     const uint64_t size = near->occurrence_count * sizeof(uint32_t);
     if (match->query->scorer == SEARCH_TFIDF) __builtin_prefetch(rest);

@@ -184,7 +184,7 @@ enum search_test search_match_plan(struct search_match *match);
 /* ---- search_match_window.c ------------------------------------------------------------------- */
 
 struct search_window *search_match_create_window(struct search_match *match, enum search_test test);
-/* Sets the batch from the next window, or returns false at the end. */
+/* Sets the batch from the next windows, or returns false at the end. */
 bool search_match_next_window(struct search_match *match);
 
 /* ---- search_match_test.c --------------------------------------------------------------------- */

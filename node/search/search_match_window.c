@@ -14,15 +14,28 @@
 #define STEPS_PER_SCORE 3u
 #define SLOTS_PER_WIDE_BINDING 32u
 #define PREFETCH_DISTANCE 8u
+#define POSTINGS_PER_CACHE_LINE 12
+#define BATCH_MIN                                                                                  \
+    128u /* Sparse windows share a batch, so that their documents can be prefetched. */
+
+/* A bit for each word that is not zero. It takes no branches, which would be mispredicted in a sparse window. */
+static uint32_t used_words(const uint64_t *bits)
+{
+    uint32_t words = 0;
+    for (uint32_t word = 0; word < WINDOW_WORDS; word++)
+        words |= (uint32_t)(bits[word] != 0) << word;
+    return words;
+}
 
 /* Visits the offset of each bit that is set in a bitmap. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): a declaration takes none. */
 #define EACH_BIT(offset, bits)                                                                     \
-    for (uint32_t offset##_word = 0; offset##_word < WINDOW_WORDS; offset##_word++)                \
-        for (uint64_t offset##_rest = (bits)[offset##_word], offset = 0;                           \
+    for (uint32_t offset##_words = used_words(bits); offset##_words != 0;                          \
+         offset##_words &= offset##_words - 1)                                                     \
+        for (uint64_t offset##_word = (uint64_t)__builtin_ctz(offset##_words),                     \
+                      offset##_rest = (bits)[offset##_word], offset = 0;                           \
              offset##_rest != 0 &&                                                                 \
-             (offset = UINT64_C(64) * offset##_word + (uint64_t)__builtin_ctzll(offset##_rest),    \
-             true);                                                                                \
+             (offset = 64 * offset##_word + (uint64_t)__builtin_ctzll(offset##_rest), true);       \
              offset##_rest &= offset##_rest - 1)
 /* NOLINTEND(bugprone-macro-parentheses) */
 
@@ -67,6 +80,7 @@ static void schedule(const struct search_match *match, const struct search_windo
                      uint32_t number, uint32_t slot)
 {
     if (slot >= window->slot_count) return;
+    if (slot < match->index->slot_count) __builtin_prefetch(match->index->slots + slot);
     search_binding_at(match, number)->next_due = window->calendar[slot / WINDOW_SLOTS];
     window->calendar[slot / WINDOW_SLOTS] = number + 1;
 }
@@ -84,6 +98,9 @@ static void schedule_leaf(struct search_match *match, const struct search_window
         charge(match, STEPS_PER_TERM);
         if (is_phrase && binding->count != step->estimate) continue;
         const struct postings_run run = postings_seek(&binding->term->postings, 0);
+        /* Each window searches this run again. */
+        for (int64_t ahead = 0; ahead < run.end - run.at; ahead += POSTINGS_PER_CACHE_LINE)
+            __builtin_prefetch(run.at + ahead);
         if (run.at < run.end) schedule(match, window, step->first_binding + i, run.at->slot);
         if (is_phrase) return;
     }
@@ -222,7 +239,8 @@ struct search_window *search_match_create_window(struct search_match *match, enu
                                      .size = slot_count < WINDOW_SLOTS ? slot_count : WINDOW_SLOTS};
     window->calendar = search_match_zeros(match, window_count(window) * sizeof *window->calendar);
     window->has_source = search_match_zeros(match, window_count(window));
-    window->candidates = task_alloc(match->eval, window->size * sizeof *window->candidates);
+    window->candidates = task_alloc(match->eval,
+                                    (window->size + BATCH_MIN) * sizeof *window->candidates);
     allocate_stack(match, window);
     for (uint32_t at = 0; at < match->query->node_count; at++) {
         if (!match->steps[at].is_read) continue;
@@ -289,18 +307,11 @@ static uint32_t read_term(struct search_match *match, const struct search_bindin
     }
 }
 
-static bool is_empty(const uint64_t *bits)
-{
-    uint64_t any = 0;
-    for (uint32_t word = 0; word < WINDOW_WORDS; word++) any |= bits[word];
-    return any == 0;
-}
-
 /* Leaves the documents that have all words of the phrase @step. A word that is far more common is not worth reading. */
 static void intersect_words(struct search_match *match, const struct search_step *step,
                             const struct search_binding *rarest, uint64_t *bits)
 {
-    for (uint32_t i = 0; i < step->binding_count && !is_empty(bits); i++) {
+    for (uint32_t i = 0; i < step->binding_count && used_words(bits) != 0; i++) {
         const struct search_binding *binding = search_binding_at(match, step->first_binding + i);
         uint64_t own[WINDOW_WORDS] = {0};
         charge(match, 1);
@@ -520,7 +531,7 @@ static void collect(struct search_match *match)
     const struct operand *result = window->stack;
     const bool counts = may_count(match);
     const uint64_t counted_count = match->counted_count;
-    uint64_t count = 0;
+    uint64_t count = match->candidate_count;
     search_match_follow(match);
     match->next_slot = window_end(window);
     EACH_BIT(offset, result->bits)
@@ -545,13 +556,13 @@ static void collect(struct search_match *match)
 bool search_match_next_window(struct search_match *match)
 {
     struct search_window *window = match->window;
-    for (; window->base < window->slot_count; window->base += WINDOW_SLOTS) {
+    CHECK(match->candidate_count == 0);
+    for (; window->base < window->slot_count && match->candidate_count < BATCH_MIN;
+         window->base += WINDOW_SLOTS) {
         match->steps_done++;
         if (!distribute(match)) continue;
         evaluate(match);
         collect(match);
-        window->base += WINDOW_SLOTS;
-        return true;
     }
-    return false;
+    return match->candidate_count > 0;
 }
