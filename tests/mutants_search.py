@@ -142,6 +142,13 @@ MUTANTS = [
         BACKFILL,
     ),
     (
+        "index: a restart backfills fields that were complete",
+        "node/search/indexer_rebuild.c",
+        "    if (!rebuild->has_caught_up) indexer_restore_fields(indexer);\n",
+        "",
+        BACKFILL,
+    ),
+    (
         "index: a backfill takes the memory of writes",
         "node/search/indexer_memory.c",
         "if (indexer->is_backfilling)",

@@ -67,10 +67,24 @@ MUTANTS = [
     ),
     (
         "slow searches: one in a transaction blocks the event loop",
-        "node/search/search_access.c",
-        "job_of(eval) == NULL && eval->task->units >",
-        "false && eval->task->units >",
+        "node/engine/jobs/task.c",
+        "PLAN_SEARCH && left > slice ? slice : left",
+        "PLAN_SEARCH && false ? slice : left",
         UNIT,
+    ),
+    (
+        "slow searches: one in a transaction pays for the whole budget",
+        "node/engine/jobs/task.c",
+        "(end == TASK_LONG ? units : units - task.units)",
+        "(end == TASK_LONG ? units : (eval->whole != NULL ? WORK_TRANSACTION_UNITS : units) - task.units)",
+        UNIT,
+    ),
+    (
+        "slow searches: those that wait for a build keep their age",
+        "node/transactions/planner/planner_search.c",
+        "restart->needs_priority = true;",
+        "",
+        scenario("transactions_that_wait_for_a_build"),
     ),
     (
         "slow searches: a postponed search replies last",

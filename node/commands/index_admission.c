@@ -34,6 +34,12 @@ struct share {
     int64_t growth;
 };
 
+/* The part of an index that has yet to take its memory. */
+struct sample_scope {
+    uint32_t first_field;
+    double fraction; /* Of the documents. */
+};
+
 struct verdict {
     uint64_t request_hash;
     uint64_t growth_size, free_size; /* Both 0: it fits. */
@@ -51,11 +57,12 @@ struct admission {
     uint64_t term;
     uint64_t batch; /* The samples must see the writes up to this one. */
     uint64_t until_ms;
-    struct buf keys; /* Those of the indexes to sample in this shard, sized. */
+    struct buf keys; /* For each index to sample in this shard: its key, sized, and its scope. */
     uint64_t keys_offset, key_count;
     uint64_t budget_size; /* For each of them. */
     struct indexer_sample *sample;
     uint32_t database; /* Of that sample's index. */
+    struct sample_scope scope;
     bool is_listed;
     struct share shares[SHARDS_MAX];
 };
@@ -100,14 +107,32 @@ static uint32_t complete_field_count(const struct indexer_index *index)
     return index != NULL && !index->is_building ? index->backfill.complete_count : 0;
 }
 
+static void list_index(struct admission *admission, struct slice key, struct sample_scope scope)
+{
+    buf_sized(&admission->keys, key);
+    buf_append(&admission->keys, &scope, sizeof scope);
+    admission->key_count++;
+}
+
+/* The backfill of an earlier command has reserved no memory. */
+static void list_backfill(struct admission *admission, const struct indexer_index *index)
+{
+    const struct search_index *contents = &index->contents;
+    if (index->is_building || !indexer_is_backfilling(index) || contents->partial_count == 0)
+        return;
+    list_index(
+        admission, index->key,
+        (struct sample_scope){index->backfill.complete_count,
+                              (double)contents->partial_count / (double)contents->document_count});
+}
+
 static void list_indexes(struct core *core, struct admission *admission,
                          struct index_estimate_report *report)
 {
     const struct index_estimate_request request = request_of(admission);
-    if (request.key.size > 0) {
-        buf_sized(&admission->keys, request.key);
-        admission->key_count++;
-    }
+    if (request.key.size > 0)
+        list_index(admission, request.key,
+                   (struct sample_scope){complete_field_count(indexer_find(core, request.key)), 1});
     for (const struct indexer_index *index = first_index(core); index != NULL;
          index = indexer_next(core, index)) {
         const uint32_t database = schema_key_database(index->key);
@@ -115,9 +140,10 @@ static void list_indexes(struct core *core, struct admission *admission,
         if (source != database ||
             (slice_equal(index->key, request.key) && complete_field_count(index) == 0))
             report->replaced_size += held_size(core->shard, index);
-        if (source == database || source == INDEX_ESTIMATE_EMPTY) continue;
-        buf_sized(&admission->keys, index->key);
-        admission->key_count++;
+        if (source == database && !slice_equal(index->key, request.key))
+            list_backfill(admission, index);
+        if (source != database && source != INDEX_ESTIMATE_EMPTY)
+            list_index(admission, index->key, (struct sample_scope){0, 1});
     }
 
     report->free_size = free_size(core->shard);
@@ -135,6 +161,8 @@ static void begin_next_sample(struct core *core, struct admission *admission)
     struct reader keys = reader_of(buf_slice(&admission->keys));
     (void)reader_bytes(&keys, admission->keys_offset); /* Those that are done. */
     const struct slice key = reader_sized(&keys);
+    memcpy(&admission->scope, reader_bytes(&keys, sizeof admission->scope).data,
+           sizeof admission->scope);
     const struct indexer_index *index = indexer_find(core, key);
     const bool is_altered = slice_equal(key, request.key);
     const uint64_t left_ms = admission->until_ms > core->now_ms ? admission->until_ms - core->now_ms
@@ -146,13 +174,27 @@ static void begin_next_sample(struct core *core, struct admission *admission)
     if ((index == NULL && !is_altered) || source == INDEX_ESTIMATE_EMPTY) return;
 
     admission->sample = indexer_sample_create(
-        core, &(struct indexer_sample_request){
-                  .key = key,
-                  .definition = is_altered ? request.definition : index->definition,
-                  .first_field = is_altered ? complete_field_count(index) : 0,
-                  .stored = databases_stored(core->shard, source),
-                  .budget_size = admission->budget_size,
-                  .until_ms = until_ms});
+        core, &(struct indexer_sample_request){.key = key,
+                                               .definition = is_altered ? request.definition
+                                                                        : index->definition,
+                                               .first_field = admission->scope.first_field,
+                                               .stored = databases_stored(core->shard, source),
+                                               .budget_size = admission->budget_size,
+                                               .until_ms = until_ms});
+}
+
+/* The verdict adds up only the databases that the command changes. */
+static void add_sample(const struct admission *admission, struct index_estimate_report *report,
+                       uint64_t size)
+{
+    const struct index_estimate_request request = request_of(admission);
+    const uint32_t database = admission->database;
+    if (request.sources[database] != database ||
+        (request.key.size > 0 && schema_key_database(request.key) == database)) {
+        report->sizes[database] += size;
+    } else {
+        report->free_size -= size < report->free_size ? size : report->free_size;
+    }
 }
 
 /* True once the report of this shard is complete. */
@@ -169,7 +211,7 @@ static bool advance_samples(struct core *core, struct admission *admission)
         if (!indexer_sample_run(admission->sample, &size)) return false;
         indexer_sample_destroy(admission->sample);
         admission->sample = NULL;
-        own->report.sizes[admission->database] += size;
+        add_sample(admission, &own->report, (uint64_t)((double)size * admission->scope.fraction));
     }
     own->has_report = admission->key_count == 0;
     return own->has_report;

@@ -659,6 +659,18 @@ static void yield_to_writes(struct indexer *indexer, struct indexer_index *index
     retire(indexer, index);
 }
 
+void indexer_restore_fields(struct indexer *indexer)
+{
+    INDEXER_EACH(index, &indexer->indexes)
+    {
+        if (index->is_flushed || !indexer_lacks_logged_fields(indexer, index)) continue;
+        struct indexer_index *successor = add(indexer, index->key, index->definition, NULL);
+        CHECK(successor != NULL); /* It has been parsed before. */
+        successor->definition_revision = index->definition_revision;
+        retire(indexer, index);
+    }
+}
+
 NOINLINE void indexer_turn(struct core *core)
 {
     struct shard *shard = core->shard;

@@ -82,6 +82,8 @@ struct indexer *indexer_follow(struct core *core);
 /* Call when @index has scanned or completed a key. */
 void indexer_note_progress(const struct indexer *indexer, const struct indexer_index *index);
 void indexer_clear_arena(struct indexer *indexer);
+/* Call while the replica catches up. Fields that were complete are rebuilt in reserved memory, and not backfilled. */
+void indexer_restore_fields(struct indexer *indexer);
 /* Fills extract.draft from @key in the stored @database, as the current index must see it. May pause. ERR_NOT_FOUND:
  * it is absent, has another type, or fails the filter. Any other error: it cannot be read. */
 enum err indexer_read(struct indexer *indexer, uint32_t database, struct slice key,
@@ -138,6 +140,8 @@ void indexer_estimate_close(struct indexer_estimate *estimate);
 uint64_t indexer_missing_size(struct indexer *indexer, struct indexer_index *index);
 /* The number of fields that all documents of @index had on the leader. */
 uint32_t indexer_logged_field_count(struct indexer *indexer, const struct indexer_index *index);
+/* True if the leader has completed fields that @index is still adding. */
+bool indexer_lacks_logged_fields(struct indexer *indexer, const struct indexer_index *index);
 /* Does nothing unless this replica leads. */
 void indexer_log_sizes(struct indexer *indexer);
 

@@ -20,9 +20,10 @@ static bool has_caught_up(const struct shard *shard, uint64_t applied)
 /* Returns true if some index is still being rebuilt. */
 static bool watch_indexes(struct core *core, struct store_rebuild *rebuild)
 {
-    const struct indexer *indexer = indexer_follow(core);
+    struct indexer *indexer = indexer_follow(core);
     bool is_rebuilding = false;
     if (indexer == NULL) return false;
+    if (!rebuild->has_caught_up) indexer_restore_fields(indexer);
     LIST_EACH(struct indexer_index, index, &indexer->indexes, link) {
         if (!rebuild->has_caught_up) {
             index->is_rebuilding = true;

@@ -28,11 +28,16 @@ static struct slice record_key(struct indexer *indexer, const struct indexer_ind
     return buf_slice(key);
 }
 
+static const struct keydir_entry *find_entry(struct indexer *indexer,
+                                             const struct indexer_index *index)
+{
+    return keydir_find(store_keys(indexer->core->shard->store), record_key(indexer, index));
+}
+
 /* Empty if there is none. */
 static struct slice find_record(struct indexer *indexer, const struct indexer_index *index)
 {
-    const struct keydir_entry *entry = keydir_find(store_keys(indexer->core->shard->store),
-                                                   record_key(indexer, index));
+    const struct keydir_entry *entry = find_entry(indexer, index);
     const struct slice value = entry != NULL ? keydir_info(entry).inline_value : slice_text("");
     const bool is_valid = (value.size == RECORD_SIZE || value.size == BACKFILL_RECORD_SIZE) &&
                           get_u64(value.data) == index->contents.schema.created_index;
@@ -52,6 +57,20 @@ uint32_t indexer_logged_field_count(struct indexer *indexer, const struct indexe
     const uint32_t count = record.size == BACKFILL_RECORD_SIZE ? get_u32(record.data + RECORD_SIZE)
                                                                : declared;
     return count > 0 && count < declared ? count : declared;
+}
+
+/* True if the record describes a complete index with this definition. */
+static bool is_logged(struct indexer *indexer, const struct indexer_index *index)
+{
+    const uint64_t size = logged_size(indexer, index);
+    return size != NO_RECORD && size > 0 &&
+           keydir_info(find_entry(indexer, index)).revision > index->definition_revision;
+}
+
+bool indexer_lacks_logged_fields(struct indexer *indexer, const struct indexer_index *index)
+{
+    return indexer_is_backfilling(index) && is_logged(indexer, index) &&
+           indexer_logged_field_count(indexer, index) > index->backfill.complete_count;
 }
 
 uint64_t indexer_missing_size(struct indexer *indexer, struct indexer_index *index)
@@ -97,6 +116,15 @@ static bool is_outdated(const struct indexer_index *index, uint64_t logged, uint
     return logged == 0 || size > logged + tolerance || size + tolerance < logged;
 }
 
+/* The end of a backfill is logged even if it was too short to be seen. */
+static bool has_other_fields(struct indexer *indexer, const struct indexer_index *index)
+{
+    const struct indexer_backfill *backfill = &index->backfill;
+    if (index->is_building) return false;
+    return indexer_logged_field_count(indexer, index) != backfill->complete_count ||
+           (backfill->built_count < backfill->complete_count && !is_logged(indexer, index));
+}
+
 void indexer_log_sizes(struct indexer *indexer)
 {
     struct shard *shard = indexer->core->shard;
@@ -113,10 +141,7 @@ void indexer_log_sizes(struct indexer *indexer)
         const uint64_t logged = logged_size(indexer, index);
         uint8_t value[BACKFILL_RECORD_SIZE];
         CHECK(index_count > 0);
-        const bool has_other_fields = !index->is_building &&
-                                      indexer_logged_field_count(indexer, index) !=
-                                          index->backfill.complete_count;
-        if (!has_other_fields &&
+        if (!has_other_fields(indexer, index) &&
             !is_outdated(index, logged, memory_index_limit(shard) / ERROR_SHARE / index_count))
             continue;
         if (logged == NO_RECORD && ++record_count > RECORDS_MAX) continue;

@@ -225,9 +225,6 @@ static void avoid_overdue(const struct search *search)
 void search_acquire(struct search *search)
 {
     struct eval *eval = search->eval;
-    /* An inline transaction may take many slices, so that it can write atomically. Others must not wait for those. */
-    if (job_of(eval) == NULL && eval->task->units > eval->shard->config->slice_units)
-        eval->task->units = eval->shard->config->slice_units;
     search_await_build(search);
     avoid_overdue(search);
     if (job_reads_snapshot(job_of(eval))) {

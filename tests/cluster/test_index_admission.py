@@ -21,6 +21,7 @@ COUNT = 2500
 SMALL = {"memory_limit": "128mb", **PATIENT}
 TOO_LARGE = r"OOM the search index(es)? would grow by about [\d.]+ MiB.*nothing was changed"
 ADD_TEXT = "FT.ALTER notes SCHEMA ADD text TEXT".split()
+ADD_TEXT_TO_COPY = "FT.ALTER copy SCHEMA ADD text TEXT".split()
 COUNT_NOTES = "FT.SEARCH notes @kind:{note} LIMIT 0 0".split()
 
 
@@ -59,8 +60,22 @@ class AlteredIndex(Case):
                 node.terminate()  # The values are cold afterwards.
                 self.assert_only_the_title_fits(self.connect(node.start().wait_serving(60)))
 
+    def fill_twins(self, client):
+        """The field `text` fits in one of the two indexes."""
+        chooser = random.Random(1)
+        run(client, [("FT.CREATE", name, "SCHEMA", "kind", "TAG") for name in ("notes", "copy")])
+        run(client, (("HSET", key, "kind", "note", "text", chooser.randbytes(66).hex(" ", 6)) for key in range(15_000)))
+
+    def test_an_estimate_includes_the_backfill_of_another_index(self):
+        client = self.connect(self.enterContext(Cluster(1, **SMALL)).nodes[0])
+        self.fill_twins(client)
+        first, second = client.pipeline([ADD_TEXT, ADD_TEXT_TO_COPY])
+        self.assertEqual("OK", first)
+        self.assertRegex(str(second), TOO_LARGE)
+        self.assertEqual([0], client.call("FT.SEARCH", "notes", "word"))
+
     def test_fields_that_no_longer_fit_cost_nothing_after_a_restart_either(self):
-        """The field fits in one index. The second estimate ends long before the first backfill has taken its memory."""
+        """Both estimates begin before either command is executed."""
         def check(client):
             replies = client.pipeline([("FT.SEARCH", name, "word") for name in ("notes", "copy")])
             self.assertIn("OOM the fields", str(replies))
@@ -69,12 +84,16 @@ class AlteredIndex(Case):
 
         for policy in "noeviction", "allkeys-lru":
             with self.subTest(policy), Cluster(1, **SMALL) as cluster:
-                (node,), chooser = cluster.nodes, random.Random(1)
-                client = self.connect(node)
+                (node,) = cluster.nodes
+                client, other = self.connect(node), self.connect(node)
+                other.call("PING")
                 client.call("CONFIG", "SET", "maxmemory-policy", policy)
-                run(client, [("FT.CREATE", name, "SCHEMA", "kind", "TAG") for name in ("notes", "copy")])
-                run(client, (("HSET", key, "kind", "note", "text", chooser.randbytes(66).hex(" ", 6)) for key in range(15_000)))
-                run(client, [ADD_TEXT, "FT.ALTER copy SCHEMA ADD text TEXT".split()])
+                self.fill_twins(client)
+                node.pause()
+                client.send_raw(" ".join(ADD_TEXT).encode() + b"\r\n")
+                other.send_raw(" ".join(ADD_TEXT_TO_COPY).encode() + b"\r\n")
+                node.resume()
+                self.assertEqual(["OK", "OK"], [client.read(), other.read()])
                 check(client)
                 time.sleep(0.5)  # The leader logs the backfill at its next tick.
                 node.terminate()

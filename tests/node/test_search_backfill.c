@@ -144,6 +144,23 @@ TEST(search_backfill, a_restart_builds_the_old_fields_first)
     fixture_close(&node);
 }
 
+/* The log has the old definition too. A backfill would have no memory reserved. */
+TEST(search_backfill, a_restart_rebuilds_the_fields_that_were_complete)
+{
+    for (uint32_t word_count = 1; word_count <= 100; word_count += 99) {
+        open_with_index(word_count);
+        EXPECT_TEXT(ask("FT.ALTER i SCHEMA ADD t TEXT"), "OK");
+        EXPECT_TEXT(ask("FT.SEARCH i all LIMIT 0 0"), "300");
+        fixture_run(&node, 300);
+        alter_slowly("t AS second TEXT");
+        fixture_run(&node, 300);
+        fixture_restart(&node);
+        EXPECT_TEXT(ask(OLD_SEARCH), "300");
+        EXPECT_LE(2, the_index()->backfill.built_count);
+        fixture_close(&node);
+    }
+}
+
 TEST(search_backfill, fields_that_do_not_fit_evict_nothing_and_reject_no_write)
 {
     run_out_of_memory("noeviction");

@@ -144,6 +144,26 @@ TEST(search_isolation, a_transaction_searches_inline_for_only_one_slice)
     end();
 }
 
+/* An iteration ends when its budget is spent, so all other clients would wait for each of these. */
+TEST(search_isolation, a_search_in_a_transaction_pays_only_for_its_work)
+{
+    begin_with_index();
+    set_indexer_retry(UINT64_MAX);
+    indexer_find(fixture.core, indexer_next(fixture.core, NULL)->key)->is_building = true;
+    for (int i = 1; i <= 5; i++) post(i, "multi\r\nft.search i * limit 0 0\r\nexec");
+    pass(100);
+    for (int i = 0; i < 5; i++) {
+        post(6, "ping");
+        pass(1);
+        EXPECT_TRUE(is_answered(6));
+        EXPECT_TEXT(answer(6), "+PONG ");
+    }
+    set_indexer_retry(0);
+    store_changes(shard()->store)->is_due = true;
+    for (int i = 1; i <= 5; i++) EXPECT_TEXT(answer(i), "+OK +QUEUED *1 *1 :0 ");
+    end();
+}
+
 TEST(search_isolation, a_large_search_holds_back_only_other_large_searches)
 {
     begin_with_large_values();

@@ -126,11 +126,20 @@ enum task_end task_attempt(struct eval *eval)
     return task->end;
 }
 
+/* An inline transaction may take many slices, so that it can write atomically. One that searches gets only one. */
+static int64_t inline_units(const struct eval *eval)
+{
+    const int64_t slice = eval->shard->config->slice_units;
+    const int64_t left = eval->shard->work.work_left;
+    if (eval->whole == NULL) return slice;
+    return eval->command->plan == PLAN_SEARCH && left > slice ? slice : left;
+}
+
 static enum task_end run_inline(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct shard *shard = eval->shard;
     uint64_t room[STACK_ARENA_SIZE / sizeof(uint64_t)];
-    const int64_t units = eval->whole != NULL ? shard->work.work_left : shard->config->slice_units;
+    const int64_t units = inline_units(eval);
     struct task task = {.function = function,
                         .arena = {.room = (uint8_t *)room, .room_size = sizeof room},
                         .mark = eval_here(eval),

@@ -98,7 +98,9 @@ static bool await_build(struct planner *planner, const struct search *search,
     if (planner->data.size > 0 &&
         memchr(planner->data.data, CMD_SEARCH_AWAIT, planner->data.size) != NULL) {
         struct eval *job = planner->job;
-        job->session->head.task.restart->retry_ms = job->core->now_ms + BUILD_POLL_MS;
+        struct head_restart *restart = job->session->head.task.restart;
+        restart->retry_ms = job->core->now_ms + BUILD_POLL_MS;
+        restart->needs_priority = true; /* Or many of these would starve younger searches. */
         task_exit(job, TASK_WAITS);
     }
     abilities->has_old_leader = planner->data.size < shard_count;
