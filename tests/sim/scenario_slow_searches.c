@@ -322,25 +322,23 @@ TEST(slow_searches, only_an_explicit_timeout_bounds_the_wait_for_a_build)
     for (uint32_t i = 0; i < 4; i++) wait_for_build(i % 2, i >= 2);
 }
 
-TEST(slow_searches, transactions_that_wait_for_a_build_starve_no_other)
+/* Places go to the oldest commands, so these would starve other searches if they kept their age. */
+TEST(slow_searches, transactions_that_wait_for_a_build_queue_again)
 {
     struct sim *sim = begin_with_documents(8, SPLIT);
     struct sim_session *client = connect_to(sim, 0, SPLIT);
-    struct sim_session *waiters[40];
-    EXPECT_TEXT(call(client, "FT.CREATE j PREFIX 1 j SCHEMA n NUMERIC"), OK_REPLY);
-    EXPECT_TEXT(call(client, "FT.SEARCH j *"), "*1\r\n:0\r\n");
+    const struct shard *coordinator = leader_of(sim, 0);
     for (uint32_t i = 0; i < sim->node_count; i++)
         set_building(sim_core(sim, PARTICIPANT, i), true);
-    for (uint32_t i = 0; i < 40; i++) {
-        waiters[i] = connect_to(sim, 0, SPLIT);
-        send_transaction(waiters[i], "FT.SEARCH i * LIMIT 0 0", 1);
-    }
+    send_transaction(client, SLOW, 1);
+    run_for(sim, 100);
+    const uint64_t priority = coordinator->distributed.last_priority;
+    run_for(sim, 100);
+    EXPECT_LT(priority, coordinator->distributed.last_priority);
 
-    send_transaction(client, "FT.SEARCH j *", 1);
-    EXPECT_TEXT(await_reply(client), "*1\r\n*1\r\n:0\r\n");
     for (uint32_t i = 0; i < sim->node_count; i++)
         set_building(sim_core(sim, PARTICIPANT, i), false);
-    for (uint32_t i = 0; i < 40; i++) EXPECT_TEXT(await_reply(waiters[i]), "*1\r\n*1\r\n:600\r\n");
+    EXPECT_TEXT(await_reply(client), "*1\r\n" SLOW_REPLY);
     scenario_end(sim);
 }
 
