@@ -111,6 +111,8 @@ static void resolve_batch(const struct search_link *link, const uint8_t **terms,
     for (uint32_t i = 0; i < count; i++) {
         keys[key_count] = search_draft_next(terms, &ids[i]);
         places[key_count] = &ids[i];
+        if (keys[key_count].size == 0 && ids[i] != SEARCH_GAP)
+            __builtin_prefetch(&index->table.by_id[ids[i] - 1]);
         key_count += keys[key_count].size > 0;
     }
 
@@ -145,6 +147,10 @@ void search_link_prepare(struct search_link *link, const struct search_draft *dr
             (old.count == 0 || memcmp(old.ids, new.ids, old.count * sizeof *old.ids) == 0))
             continue;
         link->changed[field / 64] |= UINT64_C(1) << field % 64;
+        for (uint32_t i = 0; i < PREFETCH_COUNT_MAX && i < new.count; i++) {
+            if (new.ids[i] != SEARCH_GAP)
+                postings_prefetch(&search_term_at(link->index, new.ids[i])->postings);
+        }
         has_changed_text |= link->index->schema.fields[field].kind == SCHEMA_TEXT;
     }
     if (link->added == NULL || link->added->word_count == 0) return;
@@ -161,11 +167,7 @@ static void tally_terms(const struct search_link *link, struct occurrences new)
         document_charge(link->context, i % 32 == 31);
         if (new.ids[i] == SEARCH_GAP) continue;
         struct search_term *term = search_term_at(link->index, new.ids[i]);
-        if (term->tally++ == 0) postings_prefetch(&term->postings);
-    }
-    for (uint32_t i = 0; i < new.count &&i < PREFETCH_COUNT_MAX; i++) {
-        if (new.ids[i] != SEARCH_GAP)
-            postings_prefetch_block(&search_term_at(link->index, new.ids[i])->postings);
+        if (term->tally++ == 0) postings_prefetch_block(&term->postings);
     }
 }
 
