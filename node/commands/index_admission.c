@@ -444,7 +444,8 @@ static bool reject(struct eval *eval, const struct index_estimate_request *reque
                        "without eviction: nothing was changed; delete keys, drop an index or "
                        "raise memory-limit",
                        request->key.size > 0 ? "index" : "indexes",
-                       (double)verdict->growth_size / MIB, (double)verdict->free_size / MIB);
+                       ceil(10.0 * (double)verdict->growth_size / MIB) / 10,
+                       floor(10.0 * (double)verdict->free_size / MIB) / 10);
 }
 
 static bool admit(struct eval *eval, const struct index_estimate_request *request, bool is_across)

@@ -353,6 +353,23 @@ TEST(mixed_exemption, a_write_can_time_out_after_its_client_has_left)
     assert_true(IS_EXEMPT(SKIPS, .op = op, .earlier = skipped));
 }
 
+TEST(mixed_exemption, a_search_times_out_only_late_and_with_the_shortest_slices)
+{
+    reset();
+    struct config *config = &sim.nodes[0].config;
+    const struct mixed_op *op = add("ft.search docs *", 0, SHARD_0);
+    const struct slice error = slice_text("-ERR Timeout limit was reached");
+    config->slice_units = MIXED_SLICE_UNITS_MIN;
+    config->search_timeout_ms = NOW_MS - SENT_MS;
+    assert_true(IS_EXEMPT(ERROR, .op = op, .text = error));
+
+    config->search_timeout_ms *= 2;
+    assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
+    config->search_timeout_ms /= 2;
+    config->slice_units++;
+    assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
+}
+
 TEST(mixed_exemption, an_ordinary_failover_aborts_no_transaction)
 {
     reset();

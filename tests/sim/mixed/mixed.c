@@ -99,7 +99,7 @@ static void choose_thresholds(struct mixed *mixed)
     if (!mixed_one_in(mixed, 3) && !needs_fast_writes)
         chosen.entry_effects_max = CHOOSE(mixed, 1, 1, 1, 4, 20);
     if (mixed_one_in(mixed, 2) || (sim->options.races && mixed_one_in(mixed, 2))) {
-        chosen.slice_units = CHOOSE(mixed, 8, 40, 200);
+        chosen.slice_units = CHOOSE(mixed, MIXED_SLICE_UNITS_MIN, 40, 200);
         /* An endless script is cheap only in short slices. */
         mixed->features.stalls = !mixed->features.has_faults && !mixed->features.migrates &&
                                  !sim->options.races;

@@ -25,6 +25,7 @@ enum mixed_refusal mixed_client_refusal(const struct resp_node *reply)
                   {"LOADING", MIXED_UNAVAILABLE},
                   {"NOSPACE", MIXED_UNAVAILABLE},
                   {"NOSCRIPT", MIXED_UNAVAILABLE},
+                  {"Timeout limit was reached", MIXED_UNAVAILABLE},
                   {"OOM ", MIXED_OOM},
                   {"NOPERM", MIXED_DENIED},
                   {"ACL failure", MIXED_DENIED},

@@ -417,6 +417,22 @@ static bool searches_with_tiny_snapshots(const struct mixed_anomaly *anomaly)
            has_form(anomaly->op, SEARCHES);
 }
 
+/* Such a limit holds only a few documents. */
+static bool swaps_with_tiny_index(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->nodes[0].config.max_index_memory != 0 &&
+           has_form(anomaly->op, "swapdb");
+}
+
+/* With the shortest slices, any command can take seconds. The leader's clock may run fast. */
+static bool has_outlasted_search_timeout(const struct mixed_anomaly *anomaly)
+{
+    const struct config *config = &anomaly->mixed->sim->nodes[0].config;
+    const uint64_t waited_ms = anomaly->op->answered_ms - anomaly->op->sent_ms;
+    return config->slice_units <= MIXED_SLICE_UNITS_MIN && has_form(anomaly->op, SEARCHES) &&
+           waited_ms >= config->search_timeout_ms - config->search_timeout_ms / 10;
+}
+
 static bool grows_full_index(const struct mixed_anomaly *anomaly)
 {
     return has_full_index(anomaly) && grown_keys(anomaly) != 0;

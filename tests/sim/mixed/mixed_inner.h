@@ -13,6 +13,7 @@
 #define MIXED_SHA_SIZE 41u
 #define MIXED_NEVER UINT64_MAX
 #define MIXED_OVERLOAD_TIMEOUT_MS 300u
+#define MIXED_SLICE_UNITS_MIN 8u
 #define MIXED_WAIT_MS 2500u  /* Each such period without a reply needs an exemption. */
 #define MIXED_STALE_MS 1000u /* A cached reply that is outdated for longer needs one too. */
 
