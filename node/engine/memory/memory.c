@@ -158,8 +158,8 @@ void memory_promise(struct shard *shard, struct slice id, uint64_t size, enum pr
     if (promise_is_of_transaction(&promise)) CHECK(shard->was_ready);
     if (size == 0) return;
 
-    struct promise *earlier = find_promise(memory, id);
-    if (earlier != NULL && earlier->kind == kind) {
+    struct promise *earlier = kind == PROMISE_INDEXING ? find_promise(memory, id) : NULL;
+    if (earlier != NULL) {
         earlier->size += size;
     } else {
         buf_append(&memory->promises, &promise, sizeof promise);

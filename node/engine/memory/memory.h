@@ -102,7 +102,8 @@ uint64_t memory_index_limit(const struct shard *shard);
 bool memory_is_full(const struct shard *shard);
 /* True if the leader may add @size bytes to the index for @use. */
 bool memory_admits(const struct shard *shard, enum memory_use use, uint64_t size);
-/* Holds @size more bytes for @id until memory_release(). A transaction or prewrite uses its own id. */
+/* Holds @size bytes for @id until memory_release(). A transaction or prewrite uses its own id. Only promises of
+ * PROMISE_INDEXING add up: any other must be released before it is renewed. */
 void memory_promise(struct shard *shard, struct slice id, uint64_t size, enum promise_kind kind);
 /* Releases @size bytes of that promise, or all of it with UINT64_MAX. Returns how many there were. */
 uint64_t memory_release(struct shard *shard, struct slice id, uint64_t size);
