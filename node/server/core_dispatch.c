@@ -270,7 +270,8 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     const struct command *command = call->command;
     if (call->request.size > PREPARE_ABOVE && !core_prepare_values(shard, session, call))
         return core_defer(session, WAIT_RUNNING);
-    if (session->head.estimate != NULL && !index_admission_advance(shard->core, session))
+    if (__builtin_expect(session->head.estimate != NULL, 0) &&
+        !index_admission_advance(shard->core, session))
         return core_defer(session, WAIT_INDEXER);
     if ((command->flags & CMD_WRITE) != 0) {
         if (shard_holds_back(shard, session)) return defer_write(shard, session, WAIT_BACKPRESSURE);
