@@ -17,8 +17,8 @@ class Recording(unittest.TestCase):
     def test_is_what_redis_reports(self):
         with Redis("7.4", ["--appendonly", "yes", "--repl-diskless-sync-delay", 0]) as first, \
                 Redis("7.4", ["--appendonly", "yes"]) as second, Client(first.port) as master, Client(second.port) as replica:
+            master.pipeline(info_fields.PREPARATION)  # First, so that the full sync has the key.
             replica.pipeline([*info_fields.PREPARATION, ("REPLICAOF", "127.0.0.1", first.port)])
-            master.pipeline(info_fields.PREPARATION)
             wait_until("the replica has the key", lambda: b"link_status:up" in replica.call("INFO") and
                        b"state=online" in master.call("INFO") and b"aof_enabled:1" in replica.call("INFO"))
             of_master, of_replica = info_fields.describe(master), info_fields.describe(replica)
