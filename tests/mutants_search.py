@@ -151,9 +151,30 @@ MUTANTS = [
     (
         "index: a backfill takes the memory of writes",
         "node/search/indexer_memory.c",
-        "if (indexer->is_backfilling)",
-        "if (false)",
+        "if (indexer->is_backfilling &&",
+        "if (false &&",
         BACKFILL,
+    ),
+    (
+        "index: a follower treats the fields that its leader has completed as optional",
+        "node/search/indexer_memory.c",
+        " && !indexer_lacks_logged_fields(indexer, index))",
+        ")",
+        ["scenarios backfill.a_follower_completes"],
+    ),
+    (
+        "index: a new leader logs that the fields which it lacks are incomplete",
+        "node/search/indexer_sizes.c",
+        "if (indexer_lacks_logged_fields(indexer, index)) continue;",
+        "",
+        ["scenarios backfill.a_new_leader"],
+    ),
+    (
+        "index: the size for an old definition is logged behind the new one",
+        "node/search/indexer_sizes.c",
+        "shard->own_number > shard->batches.retired_number ||",
+        "",
+        ["scenarios backfill.a_size_that_is_logged"],
     ),
     (
         "export: a batch skips a key that no shard has answered for",

@@ -642,6 +642,17 @@ static void run_slice(struct indexer *indexer)
     list_append(&indexer->indexes, first);
 }
 
+/* Replaces @index with an empty one of the same definition, which it returns. */
+static struct indexer_index *rebuild(struct indexer *indexer, struct indexer_index *index,
+                                     const struct indexer_index *predecessor)
+{
+    struct indexer_index *successor = add(indexer, index->key, index->definition, predecessor);
+    CHECK(successor != NULL); /* It has been parsed before. */
+    successor->definition_revision = index->definition_revision;
+    retire(indexer, index);
+    return successor;
+}
+
 /* A build that cannot end would keep the memory that writes need, so it begins again within the limit for new indexes.
  * Until the replicas have caught up, the node may hold keys that are about to be deleted. */
 static void yield_to_writes(struct indexer *indexer, struct indexer_index *index)
@@ -652,22 +663,15 @@ static void yield_to_writes(struct indexer *indexer, struct indexer_index *index
         !list_empty(&indexer->retired) || !memory_is_full(shard) ||
         eviction_frees_index(&shard->eviction))
         return;
-    struct indexer_index *successor = add(indexer, index->key, index->definition, index);
-    CHECK(successor != NULL); /* It has been parsed before. */
-    successor->has_yielded = true;
-    successor->definition_revision = index->definition_revision;
-    retire(indexer, index);
+    rebuild(indexer, index, index)->has_yielded = true;
 }
 
 void indexer_restore_fields(struct indexer *indexer)
 {
     INDEXER_EACH(index, &indexer->indexes)
     {
-        if (index->is_flushed || !indexer_lacks_logged_fields(indexer, index)) continue;
-        struct indexer_index *successor = add(indexer, index->key, index->definition, NULL);
-        CHECK(successor != NULL); /* It has been parsed before. */
-        successor->definition_revision = index->definition_revision;
-        retire(indexer, index);
+        if (!index->is_flushed && indexer_lacks_logged_fields(indexer, index))
+            (void)rebuild(indexer, index, NULL); /* It is in the list. */
     }
 }
 

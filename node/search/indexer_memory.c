@@ -1,7 +1,8 @@
 /* indexer_memory.c - keeps the search indexes within the memory limit. See indexer_inner.h.
  *
  * The leader reserves an estimate for each write, until the indexes have followed it. An index that is complete may
- * therefore take whatever it needs. One that never was may take only what a migration may. */
+ * therefore take whatever it needs. One that never was may take only what a migration may. The same holds for the
+ * fields of FT.ALTER, which count as complete once a leader has logged that. */
 #include "node/engine/cluster_version.h"
 #include "node/engine/eviction/eviction.h"
 #include "node/engine/shard.h"
@@ -39,13 +40,13 @@ uint64_t indexer_counted_size(const struct indexer *indexer, const struct indexe
     return size - (contents->extra_size < exempt_max ? contents->extra_size : exempt_max);
 }
 
-static bool has_memory(const struct indexer *indexer, const struct indexer_index *index,
-                       uint64_t size)
+static bool has_memory(struct indexer *indexer, const struct indexer_index *index, uint64_t size)
 {
     const struct shard *shard = indexer->core->shard;
     const uint64_t own = indexer_counted_size(indexer, index);
     if (own > index->measured_size) size += own - index->measured_size;
-    if (indexer->is_backfilling) return memory_admits(shard, MEMORY_BULK, size);
+    if (indexer->is_backfilling && !indexer_lacks_logged_fields(indexer, index))
+        return memory_admits(shard, MEMORY_BULK, size);
     if (!indexer_is_optional(index)) {
         /* No writer has paid for the growth of a replacement, so it leaves most of the margin to the others. */
         if (index->is_building && index->is_replacement) size += 3 * shard->memory.reserve_size;
@@ -165,9 +166,9 @@ static void reserve_missing(struct indexer *indexer, uint64_t retired_size)
     uint64_t backlog_size = 0;
     INDEXER_EACH(index, &indexer->indexes)
     {
-        if (indexer_is_current(index)) continue;
-        const uint64_t size = indexer_missing_size(indexer, index);
-        *(index->is_building ? &build_size : &backlog_size) += size;
+        const bool is_build = index->is_building || indexer_lacks_logged_fields(indexer, index);
+        if (!is_build && indexer_is_current(index)) continue;
+        *(is_build ? &build_size : &backlog_size) += indexer_missing_size(indexer, index);
     }
     /* Eviction makes room as an index grows. */
     const bool is_needed = build_size > retired_size && !eviction_frees_index(&shard->eviction);

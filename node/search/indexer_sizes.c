@@ -70,6 +70,7 @@ static bool is_logged(struct indexer *indexer, const struct indexer_index *index
 bool indexer_lacks_logged_fields(struct indexer *indexer, const struct indexer_index *index)
 {
     return indexer_is_backfilling(index) && is_logged(indexer, index) &&
+           logged_size(indexer, index) <= memory_search_limit(indexer->core->shard) &&
            indexer_logged_field_count(indexer, index) > index->backfill.complete_count;
 }
 
@@ -141,6 +142,8 @@ void indexer_log_sizes(struct indexer *indexer)
         const uint64_t logged = logged_size(indexer, index);
         uint8_t value[BACKFILL_RECORD_SIZE];
         CHECK(index_count > 0);
+        /* The record holds the memory for those fields. */
+        if (indexer_lacks_logged_fields(indexer, index)) continue;
         if (!has_other_fields(indexer, index) &&
             !is_outdated(index, logged, memory_index_limit(shard) / ERROR_SHARE / index_count))
             continue;

@@ -60,10 +60,10 @@ class AlteredIndex(Case):
                 node.terminate()  # The values are cold afterwards.
                 self.assert_only_the_title_fits(self.connect(node.start().wait_serving(60)))
 
-    def fill_twins(self, client):
+    def fill_twins(self, client, names=("notes", "copy")):
         """The field `text` fits in one of the two indexes."""
         chooser = random.Random(1)
-        run(client, [("FT.CREATE", name, "SCHEMA", "kind", "TAG") for name in ("notes", "copy")])
+        run(client, [("FT.CREATE", name, "SCHEMA", "kind", "TAG") for name in names])
         run(client, (("HSET", key, "kind", "note", "text", chooser.randbytes(66).hex(" ", 6)) for key in range(15_000)))
 
     def test_an_estimate_includes_the_backfill_of_another_index(self):
@@ -73,6 +73,15 @@ class AlteredIndex(Case):
         self.assertEqual("OK", first)
         self.assertRegex(str(second), TOO_LARGE)
         self.assertEqual([0], client.call("FT.SEARCH", "notes", "word"))
+
+    def test_an_estimate_includes_the_backfill_in_another_database(self):
+        client = self.connect(self.enterContext(Cluster(1, **SMALL)).nodes[0])
+        for database in 1, 0:
+            client.call("SELECT", database)
+            self.fill_twins(client, ["notes"])
+        first, _, second = client.pipeline([ADD_TEXT, ("SELECT", 1), ADD_TEXT])
+        self.assertEqual("OK", first)
+        self.assertRegex(str(second), TOO_LARGE)
 
     def test_fields_that_no_longer_fit_cost_nothing_after_a_restart_either(self):
         """Both estimates begin before either command is executed."""
