@@ -87,6 +87,13 @@ MUTANTS = [
         scenario("transactions_that_wait_for_a_build"),
     ),
     (
+        "slow searches: a participant does not report that it has lost its snapshot",
+        "node/transactions/twopc/participant.c",
+        "    if (head->shortage_count > 0) return TWOPC_SHORTAGE;\n",
+        "",
+        scenario("one_that_keeps_losing_its_snapshots"),
+    ),
+    (
         "slow searches: a postponed search replies last",
         "node/transactions/cmd_txn.c",
         "postponed_size == 0 ||",

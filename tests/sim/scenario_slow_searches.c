@@ -3,6 +3,7 @@
  * Database 0 is split, and database 1 is whole, in the shard that node 0 leads. An iteration takes a millisecond. */
 #include "node/engine/jobs/job_admission.h"
 #include "node/engine/jobs/job_inner.h"
+#include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/locks/lock_waiter.h"
 #include "node/search/indexer.h"
 #include "storage/store_changes.h"
@@ -235,7 +236,10 @@ static void set_default_timeout(struct sim *sim, uint64_t timeout_ms)
 /* The build makes no progress until it is resumed. */
 static void set_building(struct sim_node *node, bool is_stuck)
 {
-    struct indexer_index *index = indexer_find(node->core, indexer_next(node->core, NULL)->key);
+    const struct indexer_index *found = indexer_next(node->core, NULL);
+    while (!slice_equal(schema_key_name(found->key), slice_text("i")))
+        found = indexer_next(node->core, found);
+    struct indexer_index *index = indexer_find(node->core, found->key);
     store_changes(node->core->shard->store)->is_due = index->is_building = true;
     index->retry_ms = is_stuck ? UINT64_MAX : 0;
     sim_wake(node->sim, node->id);
@@ -322,23 +326,34 @@ TEST(slow_searches, only_an_explicit_timeout_bounds_the_wait_for_a_build)
     for (uint32_t i = 0; i < 4; i++) wait_for_build(i % 2, i >= 2);
 }
 
-/* Places go to the oldest commands, so these would starve other searches if they kept their age. */
-TEST(slow_searches, transactions_that_wait_for_a_build_queue_again)
+/* Places go to the oldest commands, so these would starve other searches if they kept their age. With slow links,
+ * they are in an attempt for most of the time. */
+TEST(slow_searches, transactions_that_wait_for_a_build_starve_no_other_search)
 {
     struct sim *sim = begin_with_documents(8, SPLIT);
     struct sim_session *client = connect_to(sim, 0, SPLIT);
-    const struct shard *coordinator = leader_of(sim, 0);
+    struct sim_session *waiters[SEARCHER_COUNT];
+    EXPECT_TEXT(call(client, "FT.CREATE j PREFIX 1 e SCHEMA n NUMERIC"), OK_REPLY);
+    for (uint32_t i = 0; i < SEARCHER_COUNT; i++) waiters[i] = connect_to(sim, 0, SPLIT);
+    run_for(sim, 200);
     for (uint32_t i = 0; i < sim->node_count; i++)
         set_building(sim_core(sim, PARTICIPANT, i), true);
-    send_transaction(client, SLOW, 1);
-    run_for(sim, 100);
-    const uint64_t priority = coordinator->distributed.last_priority;
-    run_for(sim, 100);
-    EXPECT_LT(priority, coordinator->distributed.last_priority);
+    sim->net.delay_min = sim->net.delay_max = 15 * SIM_MS;
+    for (uint32_t i = 0; i < SEARCHER_COUNT; i++)
+        sim_session_send(waiters[i], "MULTI\r\nFT.SEARCH i * LIMIT 0 0\r\nEXEC");
+    run_for(sim, 500);
 
+    send_transaction(client, "FT.SEARCH j * TIMEOUT 2000", 1);
+    EXPECT_TEXT(await_reply(client), "*1\r\n*1\r\n:0\r\n");
+
+    sim->net.delay_min = sim->net.delay_max = 100;
     for (uint32_t i = 0; i < sim->node_count; i++)
         set_building(sim_core(sim, PARTICIPANT, i), false);
-    EXPECT_TEXT(await_reply(client), "*1\r\n" SLOW_REPLY);
+    for (uint32_t i = 0; i < SEARCHER_COUNT; i++) {
+        EXPECT_TEXT(await_reply(waiters[i]), OK_REPLY);
+        EXPECT_TEXT(await_reply(waiters[i]), "+QUEUED\r\n");
+        EXPECT_TEXT(await_reply(waiters[i]), "*1\r\n*1\r\n:600\r\n");
+    }
     scenario_end(sim);
 }
 
@@ -353,6 +368,48 @@ TEST(slow_searches, each_search_of_a_transaction_has_its_own_timeout)
         EXPECT_TEXT(await_reply(client), "*3\r\n" SLOW_REPLY SLOW_REPLY SLOW_REPLY);
         scenario_end(sim);
     }
+}
+
+/* Each write makes the searches lose their snapshots. They take turns, and no timeout ends them. */
+static void lose_snapshots(bool uses_transactions)
+{
+    enum { CLIENT_COUNT = 4 };
+    struct sim *sim = begin_with_documents(14, SPLIT);
+    struct sim_session *writer = connect_to(sim, 0, SPLIT);
+    struct sim_session *clients[CLIENT_COUNT];
+    uint32_t reply_counts[CLIENT_COUNT] = {0};
+    const char *format = uses_transactions ? "MULTI\r\n%s\r\nEXEC" : "%s";
+    for (uint32_t i = 0; i < sim->core_count; i++) sim->nodes[i].config.snapshot_size_max = 1;
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        clients[i] = connect_to(sim, 0, SPLIT);
+        sim_session_send(clients[i], format, SLOW_WITH(" TIMEOUT 0"));
+    }
+
+    for (uint32_t step = 0, total = 0; total < 4 * CLIENT_COUNT; step++) {
+        EXPECT_LT(step, 1500);
+        sim_session_send(writer, "HSET d%u n %u", step % DOCUMENT_COUNT, step);
+        EXPECT_TEXT(await_reply(writer), ":0\r\n");
+        run_for(sim, 30);
+        for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+            const char *reply = sim_session_receive(clients[i], 0);
+            if (reply[0] == 0 || reply[0] == '+') continue;
+            assert_non_null(strstr(reply, JOB_SNAPSHOT_EXHAUSTED_TEXT));
+            reply_counts[i]++;
+            total++;
+            sim_session_send(clients[i], format, SLOW_WITH(" TIMEOUT 0"));
+        }
+    }
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        EXPECT_LE(3, reply_counts[i]);
+        sim_session_close(clients[i]);
+    }
+    scenario_end(sim);
+}
+
+TEST(slow_searches, one_that_keeps_losing_its_snapshots_across_shards_fails)
+{
+    lose_snapshots(false);
+    lose_snapshots(true);
 }
 
 /* ---- transactions ---------------------------------------------------------------------------- */

@@ -339,6 +339,11 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     struct head_task *head = &eval->session->head.task;
     const struct head_task before = *head;
     if (task_timer_expires(eval)) return;
+    if (head->job == NULL && job_snapshot_is_exhausted(eval)) {
+        eval->waits = false;
+        eval_error(eval, JOB_SNAPSHOT_EXHAUSTED_TEXT);
+        return;
+    }
     if (head->job == NULL && may_begin(eval)) head->job = job_create(eval, function);
     if (head->job == NULL) return;
 
@@ -367,11 +372,6 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (is_committed) roll_forward_refresh(eval->shard);
     /* The job has released its own locks, so there is no deadlock. */
     if (end == TASK_LOCKED && is_ordinary) lock_waiter_defer(eval);
-    if (job_snapshot_is_exhausted(eval)) {
-        eval->waits = false;
-        eval_error(eval, JOB_SNAPSHOT_EXHAUSTED_TEXT);
-        return;
-    }
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;

@@ -276,8 +276,7 @@ static bool lacks_shared_memory(const struct job *job)
 static void retry_after_shortage(struct job *job)
 {
     struct job *search = job->eval.shard->jobs.large_search;
-    if (job->is_search && !job->is_local && !job_is_distributed(job) &&
-        !traits_has(job->eval.command, TRAIT_ROUND)) {
+    if (job->is_search && !job->is_local && !traits_has(job->eval.command, TRAIT_ROUND)) {
         job->eval.session->head.task.shortage_count++;
         job_abort(job);
     } else if (!job->is_search && search != NULL) {

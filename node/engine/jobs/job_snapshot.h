@@ -46,7 +46,7 @@ void job_snapshot_begin(struct job *job); /* In its first slice. */
 #define JOB_SNAPSHOT_EXHAUSTED_TEXT                                                                \
     "OOM the search has repeatedly run out of memory or lost its snapshot: narrow the query, "     \
     "retry when fewer keys change, or raise memory-limit"
-/* True if the command of a job that has been dropped must fail with that error. */
+/* True if the command must fail with that error instead of starting another job. */
 bool job_snapshot_is_exhausted(const struct eval *eval);
 /* Aborts the job if its snapshot is lost, or if a command with locks might not fail as it has. */
 void job_snapshot_validate(struct job *job);

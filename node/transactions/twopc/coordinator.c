@@ -509,6 +509,8 @@ static void restart(struct coordinator *coordinator, uint64_t shard, enum twopc_
         head_of(coordinator)->pauses_expiry = true;
     } else if (failure == TWOPC_OVERDUE) {
         head_of(coordinator)->restart->long_wait_count++;
+    } else if (failure == TWOPC_SHORTAGE) {
+        if (!job_is_aborted(job->job)) head_of(coordinator)->shortage_count++;
     } else if (failure != TWOPC_CONFLICT) {
         note_unavailable(coordinator, shard);
         distributed_back_off(job->shard, job->session, (uint8_t)shard);

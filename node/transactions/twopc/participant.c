@@ -392,6 +392,7 @@ static enum twopc_failure failure_of(const struct participant *participant)
 {
     const struct head_task *head = &participant->session->head.task;
     if (participant->session->out.size > 0) return TWOPC_REJECTED;
+    if (head->shortage_count > 0) return TWOPC_SHORTAGE;
     if (head->restart->long_wait_count > 0) return TWOPC_OVERDUE;
     if (head->restart->last_failure_ms != 0 || !shard_ready(participant->twopc->shard))
         return TWOPC_UNAVAILABLE;

@@ -31,6 +31,7 @@ enum twopc_failure {
     TWOPC_EXPIRED, /* A key expired. The next attempt must pause expiry (node/engine/jobs/job.h). */
     TWOPC_REJECTED, /* The data is an error for the client. */
     TWOPC_OVERDUE, /* A batch waits or reads for too long. Release 0.4 takes this for TWOPC_UNAVAILABLE. */
+    TWOPC_SHORTAGE, /* A search on a snapshot has lost it or run out of memory. */
 };
 
 enum twopc_activity {
