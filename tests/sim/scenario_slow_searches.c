@@ -370,8 +370,8 @@ TEST(slow_searches, each_search_of_a_transaction_has_its_own_timeout)
     }
 }
 
-/* Each write makes the searches lose their snapshots. They take turns, and no timeout ends them. */
-static void lose_snapshots(bool uses_transactions)
+/* Each write in the set @shards makes the searches lose their snapshots. They take turns, and no timeout ends them. */
+static void lose_snapshots(uint32_t shards, bool uses_transactions)
 {
     enum { CLIENT_COUNT = 4 };
     struct sim *sim = begin_with_documents(14, SPLIT);
@@ -379,7 +379,8 @@ static void lose_snapshots(bool uses_transactions)
     struct sim_session *clients[CLIENT_COUNT];
     uint32_t reply_counts[CLIENT_COUNT] = {0};
     const char *format = uses_transactions ? "MULTI\r\n%s\r\nEXEC" : "%s";
-    for (uint32_t i = 0; i < sim->core_count; i++) sim->nodes[i].config.snapshot_size_max = 1;
+    for (uint32_t i = 0; i < sim->core_count; i++)
+        sim->nodes[i].config.snapshot_size_max = shards >> sim->nodes[i].shard_id & 1;
     for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
         clients[i] = connect_to(sim, 0, SPLIT);
         sim_session_send(clients[i], format, SLOW_WITH(" TIMEOUT 0"));
@@ -408,8 +409,8 @@ static void lose_snapshots(bool uses_transactions)
 
 TEST(slow_searches, one_that_keeps_losing_its_snapshots_across_shards_fails)
 {
-    lose_snapshots(false);
-    lose_snapshots(true);
+    lose_snapshots(UINT32_MAX, false);
+    for (uint32_t shard = 0; shard < SHARD_COUNT; shard++) lose_snapshots(1u << shard, true);
 }
 
 /* ---- transactions ---------------------------------------------------------------------------- */
