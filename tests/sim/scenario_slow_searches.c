@@ -387,7 +387,7 @@ static void lose_snapshots(uint32_t shards, bool uses_transactions)
     }
 
     for (uint32_t step = 0, total = 0; total < 4 * CLIENT_COUNT; step++) {
-        EXPECT_LT(step, 1500);
+        EXPECT_LT(step, uses_transactions ? 80 : 1000); /* Those take no turns. */
         sim_session_send(writer, "HSET d%u n %u", step % DOCUMENT_COUNT, step);
         EXPECT_TEXT(await_reply(writer), ":0\r\n");
         run_for(sim, 30);
