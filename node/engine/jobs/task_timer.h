@@ -10,7 +10,8 @@
 #include <stdint.h>
 
 #define TASK_TIMER_TEXT                                                                            \
-    "ERR Timeout limit was reached: narrow the query, or raise TIMEOUT or search-timeout"
+    "ERR Timeout limit was reached: narrow the query, raise TIMEOUT or search-timeout, or wait "   \
+    "until FT.INFO shows indexing 0"
 
 struct eval;
 struct session;
