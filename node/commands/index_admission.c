@@ -38,6 +38,7 @@ struct share {
 struct sample_scope {
     uint32_t first_field;
     double fraction; /* Of the documents. */
+    bool is_pending; /* An earlier command has added these fields. */
 };
 
 struct verdict {
@@ -52,7 +53,7 @@ struct admission {
 
     /* The estimate that is running, or the last one. */
     bool is_running, is_begun;
-    bool is_across; /* The keys may be in other shards. */
+    bool is_across; /* It asks the other shards. */
     struct buf request;
     uint64_t term;
     uint64_t batch; /* The samples must see the writes up to this one. */
@@ -120,10 +121,10 @@ static void list_backfill(struct admission *admission, const struct indexer_inde
     const struct search_index *contents = &index->contents;
     if (index->is_building || !indexer_is_backfilling(index) || contents->partial_count == 0)
         return;
-    list_index(
-        admission, index->key,
-        (struct sample_scope){index->backfill.complete_count,
-                              (double)contents->partial_count / (double)contents->document_count});
+    list_index(admission, index->key,
+               (struct sample_scope){
+                   index->backfill.complete_count,
+                   (double)contents->partial_count / (double)contents->document_count, true});
 }
 
 static void list_indexes(struct core *core, struct admission *admission,
@@ -131,8 +132,9 @@ static void list_indexes(struct core *core, struct admission *admission,
 {
     const struct index_estimate_request request = request_of(admission);
     if (request.key.size > 0)
-        list_index(admission, request.key,
-                   (struct sample_scope){complete_field_count(indexer_find(core, request.key)), 1});
+        list_index(
+            admission, request.key,
+            (struct sample_scope){complete_field_count(indexer_find(core, request.key)), 1, false});
     for (const struct indexer_index *index = first_index(core); index != NULL;
          index = indexer_next(core, index)) {
         const uint32_t database = schema_key_database(index->key);
@@ -143,7 +145,7 @@ static void list_indexes(struct core *core, struct admission *admission,
         if (source == database && !slice_equal(index->key, request.key))
             list_backfill(admission, index);
         if (source != database && source != INDEX_ESTIMATE_EMPTY)
-            list_index(admission, index->key, (struct sample_scope){0, 1});
+            list_index(admission, index->key, (struct sample_scope){0, 1, false});
     }
 
     report->free_size = free_size(core->shard);
@@ -183,20 +185,6 @@ static void begin_next_sample(struct core *core, struct admission *admission)
                                                .until_ms = until_ms});
 }
 
-/* The verdict adds up only the databases that the command changes. */
-static void add_sample(const struct admission *admission, struct index_estimate_report *report,
-                       uint64_t size)
-{
-    const struct index_estimate_request request = request_of(admission);
-    const uint32_t database = admission->database;
-    if (request.sources[database] != database ||
-        (request.key.size > 0 && schema_key_database(request.key) == database)) {
-        report->sizes[database] += size;
-    } else {
-        report->free_size -= size < report->free_size ? size : report->free_size;
-    }
-}
-
 /* True once the report of this shard is complete. */
 static bool advance_samples(struct core *core, struct admission *admission)
 {
@@ -211,7 +199,9 @@ static bool advance_samples(struct core *core, struct admission *admission)
         if (!indexer_sample_run(admission->sample, &size)) return false;
         indexer_sample_destroy(admission->sample);
         admission->sample = NULL;
-        add_sample(admission, &own->report, (uint64_t)((double)size * admission->scope.fraction));
+        uint64_t *sum = admission->scope.is_pending ? &own->report.pending_size
+                                                    : &own->report.sizes[admission->database];
+        *sum += (uint64_t)((double)size * admission->scope.fraction);
     }
     own->has_report = admission->key_count == 0;
     return own->has_report;
@@ -219,19 +209,19 @@ static bool advance_samples(struct core *core, struct admission *admission)
 
 /* ---- other shards ---------------------------------------------------------------------------- */
 
-static void ask_owners(struct core *core, struct admission *admission)
+/* A shard that the command does not change may have a backfill on the same nodes. */
+static void ask_shards(struct core *core, struct admission *admission)
 {
     const struct index_estimate_request request = request_of(admission);
     const struct slice args[] = {slice_text(INDEX_ESTIMATE_COMMAND),
                                  buf_slice(&admission->request)};
     uint64_t owners = 0;
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        if (request.key.size > 0 ? database != schema_key_database(request.key)
-                                 : request.sources[database] == database)
-            continue;
+        const bool is_changed = request.key.size > 0 ? database == schema_key_database(request.key)
+                                                     : request.sources[database] != database;
         for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
             const uint8_t owner = core->sharding->map->owners[database][slot];
-            admission->shares[owner].slot_counts[database]++;
+            admission->shares[owner].slot_counts[database] += is_changed;
             owners |= UINT64_C(1) << owner;
         }
     }
@@ -251,7 +241,7 @@ static bool take_report(struct slice reply, struct index_estimate_report *report
 }
 
 /* True once no shard owes a reply. */
-static bool poll_owners(struct core *core, struct admission *admission)
+static bool poll_shards(struct core *core, struct admission *admission)
 {
     bool is_done = true;
     for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
@@ -300,10 +290,20 @@ static bool has_replica(const struct shard_map *map, uint32_t shard, uint64_t no
     return shard == 0 || shard_map_replica(entry, node) < entry->replica_count;
 }
 
+static int64_t new_growth(const struct share *share)
+{
+    return share->growth;
+}
+
+static int64_t pending_growth(const struct share *share)
+{
+    return share->has_report ? (int64_t)share->report.pending_size : 0;
+}
+
 /* The replicas of a node share its memory. A report describes the fullest node of @shard without naming it, so this
  * is the least that any of them grows. */
 static int64_t node_growth(const struct core *core, const struct admission *admission,
-                           uint32_t shard)
+                           uint32_t shard, int64_t (*growth_of)(const struct share *))
 {
     const struct shard_map *map = core->sharding->map;
     int64_t least = INT64_MAX;
@@ -312,11 +312,11 @@ static int64_t node_growth(const struct core *core, const struct admission *admi
         if (!has_replica(map, shard, map->nodes[i].id)) continue;
         for (uint32_t other = 0; other < SHARDS_MAX; other++) {
             if (has_replica(map, other, map->nodes[i].id))
-                growth += admission->shares[other].growth;
+                growth += growth_of(&admission->shares[other]);
         }
         if (growth < least) least = growth;
     }
-    return least != INT64_MAX ? least : admission->shares[shard].growth;
+    return least != INT64_MAX ? least : growth_of(&admission->shares[shard]);
 }
 
 static struct verdict judge(const struct core *core, struct admission *admission)
@@ -333,10 +333,12 @@ static struct verdict judge(const struct core *core, struct admission *admission
     for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
         const struct share *share = &admission->shares[shard];
         if (!share->has_report || share->growth <= 0) continue;
-        const int64_t growth = node_growth(core, admission, shard);
-        if (growth <= (int64_t)share->report.free_size) continue;
+        const int64_t growth = node_growth(core, admission, shard, new_growth);
+        const int64_t left = (int64_t)share->report.free_size -
+                             node_growth(core, admission, shard, pending_growth);
+        if (growth <= 0 || growth <= left) continue;
         verdict.growth_size = (uint64_t)growth;
-        verdict.free_size = share->report.free_size;
+        verdict.free_size = left > 0 ? (uint64_t)left : 0;
     }
     return verdict;
 }
@@ -394,7 +396,7 @@ static void begin(struct core *core, struct admission *admission)
     admission->batch = view_newest_batch(core->shard);
     admission->is_begun = true;
     if (admission->is_across) {
-        ask_owners(core, admission);
+        ask_shards(core, admission);
         return;
     }
     for (uint32_t i = 0; i < SPACE_DATABASES; i++)
@@ -409,7 +411,7 @@ bool index_admission_advance(struct core *core, struct session *session)
     if (!admission->is_running) return true;
 
     if (!admission->is_begun) begin(core, admission);
-    const bool has_replies = poll_owners(core, admission);
+    const bool has_replies = poll_shards(core, admission);
     if (!advance_samples(core, admission) || !has_replies) return false;
 
     CHECK(admission->verdict_count < VERDICTS_MAX);
@@ -448,7 +450,7 @@ static bool reject(struct eval *eval, const struct index_estimate_request *reque
                        floor(10.0 * (double)verdict->free_size / MIB) / 10);
 }
 
-static bool admit(struct eval *eval, const struct index_estimate_request *request, bool is_across)
+static bool admit(struct eval *eval, const struct index_estimate_request *request)
 {
     const struct admission *admission = admission_of(eval);
     const struct verdict *verdict = admission->verdicts;
@@ -460,7 +462,7 @@ static bool admit(struct eval *eval, const struct index_estimate_request *reques
 
     const bool fits = verdict < last ? verdict->growth_size == 0 || reject(eval, request, verdict)
                                      : admission->verdict_count == VERDICTS_MAX ||
-                                           start(eval, buf_slice(&bytes), is_across);
+                                           start(eval, buf_slice(&bytes), true);
     buf_close(&bytes);
     return fits;
 }
@@ -477,7 +479,7 @@ bool index_admission_alter(struct eval *eval, struct slice key, struct slice def
     struct index_estimate_request request = unchanged();
     request.key = key;
     request.definition = definition;
-    return admit(eval, &request, true);
+    return admit(eval, &request);
 }
 
 /* True if an index of one of the databases @names gets other keys. */
@@ -509,7 +511,7 @@ bool index_admission_swap(struct eval *eval, const uint8_t names[2])
                                 batches->flushes[stored].number == batches->open->number;
         request.sources[name] = is_flushed ? INDEX_ESTIMATE_EMPTY : source;
     }
-    return !rebuilds_index(eval, request.sources, names) || admit(eval, &request, false);
+    return !rebuilds_index(eval, request.sources, names) || admit(eval, &request);
 }
 
 bool index_admission_swap_across(struct eval *eval, const uint8_t names[2], uint32_t flushed)
@@ -518,5 +520,5 @@ bool index_admission_swap_across(struct eval *eval, const uint8_t names[2], uint
     for (uint32_t i = 0; i < 2; i++)
         request.sources[names[i]] = (flushed >> names[1 - i] & 1) != 0 ? INDEX_ESTIMATE_EMPTY
                                                                        : names[1 - i];
-    return !rebuilds_index(eval, request.sources, names) || admit(eval, &request, true);
+    return !rebuilds_index(eval, request.sources, names) || admit(eval, &request);
 }

@@ -13,6 +13,7 @@ void index_estimate_encode_report(const struct index_estimate_report *report, st
 {
     buf_u64(out, report->free_size);
     buf_u64(out, report->replaced_size);
+    buf_u64(out, report->pending_size);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) buf_u64(out, report->sizes[i]);
 }
 
@@ -41,6 +42,7 @@ bool index_estimate_decode_report(struct slice bytes, struct index_estimate_repo
     struct reader reader = reader_of(bytes);
     report->free_size = read_size(&reader);
     report->replaced_size = read_size(&reader);
+    report->pending_size = read_size(&reader);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) report->sizes[i] = read_size(&reader);
     return !reader.bad && reader.at == reader.end;
 }

@@ -1,7 +1,7 @@
 /* index_estimate.h - what shards exchange for index_admission.h.
  *
  *   request   u8 sources[16]   sized key of the altered index, or empty   its new definition
- *   report    u64 free size   u64 replaced size   u64 sizes[16]
+ *   report    u64 free size   u64 replaced size   u64 pending size   u64 sizes[16]
  *
  * The arrays are indexed by the name of a database. */
 #ifndef KV_COMMANDS_INDEX_ESTIMATE_H
@@ -23,6 +23,7 @@ struct index_estimate_request {
 struct index_estimate_report {
     uint64_t free_size;     /* What the indexes may grow by without eviction. */
     uint64_t replaced_size; /* Of the indexes that `sizes` count again from the start. */
+    uint64_t pending_size;  /* What the backfills of other indexes have yet to take. */
     uint64_t
         sizes[SPACE_DATABASES]; /* What the indexes of each database need for this shard's keys. */
 };

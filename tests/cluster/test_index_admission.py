@@ -147,6 +147,21 @@ class Shards(Case):
             fill(client)
             self.assert_only_the_title_fits(client)
 
+    def test_an_estimate_includes_the_backfills_of_all_shards(self):
+        """Each field fits by itself."""
+        for split in (), (0, 1):
+            with self.subTest(split), ShardedCluster(1, shards=2, split=split, **{**SMALL, "memory_limit": "160mb"}) as cluster:
+                if not split:
+                    cluster.run("MOVE", 1, 1)
+                client, chooser = self.connect(cluster.nodes[0]), random.Random(1)
+                for database in 1, 0:
+                    run(client, [("SELECT", database), "FT.CREATE notes SCHEMA kind TAG".split()])
+                    run(client, (("HSET", key, "kind", "note", "text", chooser.randbytes(66).hex(" ", 6)) for key in range(19_000)))
+                first, _, second, _ = client.pipeline([ADD_TEXT, ("SELECT", 1), ADD_TEXT, ("SELECT", 0)])
+                self.assertEqual("OK", first)
+                self.assertRegex(str(second), TOO_LARGE)
+                self.assertEqual([0], client.call("FT.SEARCH", "notes", "word"))
+
     def test_old_fields_are_searched_and_written_while_new_ones_are_indexed(self):
         client = self.start(split=[0])
         client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
