@@ -87,6 +87,13 @@ MUTANTS = [
         scenario("transactions_that_wait_for_a_build"),
     ),
     (
+        "slow searches: one starts beside another that must run alone",
+        "node/engine/jobs/job_admission.c",
+        "        if (jobs->has_exclusive_search) return 0;\n",
+        "",
+        scenario("one_that_keeps_losing_its_snapshots"),
+    ),
+    (
         "slow searches: a participant does not report that it has lost its snapshot",
         "node/transactions/twopc/participant.c",
         "    if (head->shortage_count > 0) return TWOPC_SHORTAGE;\n",

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """test_slow_searches.py - slow searches end in time, and delay no client that does not search."""
 
+import random
 import select
 import time
 import unittest
@@ -76,6 +77,22 @@ class Split(OneShard):
     @classmethod
     def start(cls):
         return ShardedCluster(1, shards=3, split=[0], **OPTIONS)
+
+
+class LittleMemory(unittest.TestCase):
+    def test_transactions_across_shards_that_do_not_fit_together_take_turns(self):
+        search = "FT.AGGREGATE i * LOAD 1 @text GROUPBY 1 @text REDUCE COUNT 0 AS c GROUPBY 0 REDUCE SUM 1 @c AS s TIMEOUT 0"
+        node = self.enterContext(ShardedCluster(1, shards=2, split=[0], **{**OPTIONS, "memory_limit": "160mb"})).nodes[0]
+        clients, chooser = [self.enterContext(node.client(PATIENCE * 2)) for _ in range(8)], random.Random(1)
+        clients[0].call(*"FT.CREATE i SCHEMA text TEXT".split())
+        for first in range(0, 29_000, 500):
+            clients[0].pipeline([("HSET", key, "text", chooser.randbytes(66).hex(" ", 6)) for key in range(first, first + 500)])
+        expected = clients[0].call(*search.split())
+        self.assertEqual([1, [b"s", b"29000"]], expected)
+        for client in clients:
+            client.send_raw(f"MULTI\r\n{search}\r\nEXEC\r\n".encode())
+        for client in clients:
+            self.assertEqual(["OK", "QUEUED", [expected]], [client.read() for _ in range(3)])
 
 
 class FilteredNeighbors(unittest.TestCase):

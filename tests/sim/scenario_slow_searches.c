@@ -387,9 +387,9 @@ static void lose_snapshots(uint32_t shards, bool uses_transactions)
     }
 
     for (uint32_t step = 0, total = 0; total < 4 * CLIENT_COUNT; step++) {
-        EXPECT_LT(step, uses_transactions ? 80 : 1000); /* Those take no turns. */
-        sim_session_send(writer, "HSET d%u n %u", step % DOCUMENT_COUNT, step);
-        EXPECT_TEXT(await_reply(writer), ":0\r\n");
+        EXPECT_LT(step, uses_transactions ? 100 : 1000);
+        for (uint32_t i = 0; i < 10; i++) sim_session_send(writer, "HSET d%u n %u", i, step);
+        for (uint32_t i = 0; i < 10; i++) EXPECT_TEXT(await_reply(writer), ":0\r\n");
         run_for(sim, 30);
         for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
             const char *reply = sim_session_receive(clients[i], 0);

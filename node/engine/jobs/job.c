@@ -97,7 +97,11 @@ static void add_to_list(struct jobs *jobs, struct job *job)
     jobs->distributed_count++;
     if (!is_coordinator(job)) return;
     job->eval.shard->distributed.coordinator_count++;
+    job->is_exclusive = job->is_search && job_admission_is_exclusive(job->eval.session);
+    CHECK(!job->is_search || !jobs->has_exclusive_search);
+    CHECK(!job->is_exclusive || jobs->search_coordinator_count == 0);
     jobs->search_coordinator_count += job->is_search;
+    jobs->has_exclusive_search |= job->is_exclusive;
 }
 
 uint32_t *job_place_count(const struct job *job)
@@ -229,6 +233,7 @@ void job_drop(struct job *job)
         CHECK(shard->distributed.coordinator_count > 0);
         shard->distributed.coordinator_count--;
         jobs->search_coordinator_count -= job->is_search;
+        jobs->has_exclusive_search &= !job->is_exclusive;
         read_admission_release(&head->restart->read);
     }
     job_admission_wake(shard);
@@ -281,6 +286,8 @@ static bool resume(struct job *job)
     shard->jobs.running = NULL;
     shard->snapshot = NULL;
     if (job->reads_snapshot) job_snapshot_validate(job);
+    if (job->is_search && has_ended && job->task.end == TASK_FAILED)
+        job_snapshot_retry_if_short(job, buf_slice(job->eval.out));
     return has_ended;
 }
 

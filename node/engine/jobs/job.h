@@ -52,6 +52,7 @@ struct jobs {
     /* The same two for searches. Those exclude them, and the first also counts the ones without a snapshot. */
     uint32_t search_count, distributed_search_count;
     uint32_t search_coordinator_count;
+    bool has_exclusive_search;
     uint32_t scanned_count; /* The jobs after these have all their locks in one table. */
     struct job *running;    /* The job whose slice is executing; NULL: none. */
     /* Sessions whose jobs sleep. They run only once per check_ms, so that their commands can be canceled. It is

@@ -36,6 +36,7 @@ static uint32_t free_count(const struct shard *shard, enum job_pool pool)
         return left_of(JOBS_SNAPSHOT_MAX, jobs->snapshot_count + jobs->distributed_snapshot_count);
     case JOB_POOL_SEARCHES: return left_of(JOBS_SEARCH_MAX, jobs->search_count);
     case JOB_POOL_DISTRIBUTED_SEARCHES:
+        if (jobs->has_exclusive_search) return 0;
         return left_of(SEARCH_COORDINATORS_MAX, jobs->search_coordinator_count);
     default:
         CHECK(pool == JOB_POOL_COORDINATORS);
@@ -43,18 +44,31 @@ static uint32_t free_count(const struct shard *shard, enum job_pool pool)
     }
 }
 
+bool job_admission_is_exclusive(const struct session *session)
+{
+    return session->head.task.shortage_count > 0;
+}
+
+static uint32_t needed_count(const struct session *session, enum job_pool pool)
+{
+    return pool == JOB_POOL_DISTRIBUTED_SEARCHES && job_admission_is_exclusive(session)
+               ? SEARCH_COORDINATORS_MAX
+               : 1;
+}
+
 /* The free slots are reserved for the oldest commands, which may not have run yet. */
 static bool has_slot(const struct eval *eval, enum job_pool pool)
 {
     const struct lock_waiters *waiters = eval->shard->jobs.waiters;
     uint32_t count = free_count(eval->shard, pool);
-    if (waiters == NULL) return count > 0;
+    const uint32_t needed = needed_count(eval->session, pool);
+    if (waiters == NULL) return count >= needed;
     LIST_EACH(const struct lock_place, place, &waiters->pools[pool], link) {
         if (count == 0 || place->waiter->owner.age >= distributed_age(eval->shard, eval->session))
             break;
-        count--;
+        count = left_of(count, needed_count(place->waiter->owner.session, pool));
     }
-    return count > 0;
+    return count >= needed;
 }
 
 bool job_admission_is_search(const struct eval *eval)

@@ -28,6 +28,8 @@ enum job_pool {
 
 /* True if the outermost command @eval is known to search. It then needs a slot only in the pools for searches. */
 bool job_admission_is_search(const struct eval *eval);
+/* True if a search across shards has not fit in memory beside others, and needs all slots of their pool. */
+bool job_admission_is_exclusive(const struct session *session);
 /* False if the command @eval is parked instead, also if it still waits for a lock. */
 bool job_admission_request(struct eval *eval, enum job_pool pool);
 bool job_admission_has_waiters(const struct shard *shard, enum job_pool pool);

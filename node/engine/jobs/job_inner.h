@@ -47,6 +47,7 @@ struct job {
     bool has_called_time;
     bool pauses_expiry;
     bool is_search;
+    bool is_exclusive;  /* See job_admission_is_exclusive(). */
     const void *pinned; /* See job_pin(). */
 
     /* See job_snapshot.h. */

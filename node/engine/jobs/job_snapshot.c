@@ -288,6 +288,21 @@ static void retry_after_shortage(struct job *job)
     }
 }
 
+void job_snapshot_retry_if_short(struct job *job, struct slice reply)
+{
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    struct session *session = job->eval.session;
+    const bool is_alone = job->is_exclusive &&
+                          jobs->search_count + jobs->distributed_search_count <=
+                              (uint32_t)job->reads_snapshot;
+    if (is_alone || !job->is_search || !job_is_distributed(job) ||
+        session->kind == SESSION_PARTICIPANT || job_is_aborted(job) ||
+        !slice_has_prefix(reply, slice_text("-" MEMORY_OOM_TEXT)))
+        return;
+    session->head.task.shortage_count++;
+    job_abort(job);
+}
+
 bool job_snapshot_is_exhausted(const struct eval *eval)
 {
     return eval->session->head.task.shortage_count >= SHORTAGES_MAX;

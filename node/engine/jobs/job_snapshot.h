@@ -48,6 +48,8 @@ void job_snapshot_begin(struct job *job); /* In its first slice. */
     "retry when fewer keys change, or raise memory-limit"
 /* True if the command must fail with that error instead of starting another job. */
 bool job_snapshot_is_exhausted(const struct eval *eval);
+/* Aborts the coordinator of a search if @reply is an OOM error that other searches may have caused. */
+void job_snapshot_retry_if_short(struct job *job, struct slice reply);
 /* Aborts the job if its snapshot is lost, or if a command with locks might not fail as it has. */
 void job_snapshot_validate(struct job *job);
 /* Replaces job_lock_key(). */

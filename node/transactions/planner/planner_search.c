@@ -6,6 +6,7 @@
  * (node/commands/data/cmd_search.h), and the coordinator merges them. */
 #include "node/acl/login.h"
 #include "node/commands/data/cmd_search.h"
+#include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/jobs/task_run.h"
 #include "node/engine/jobs/task_timer.h"
 #include "node/engine/shard.h"
@@ -243,7 +244,12 @@ void planner_search(struct planner *planner)
     search_start_timer(&search);
     const bool has_rows = execute(planner, &search, reply);
     task_timer_stop(planner->job);
-    if (!has_rows) return;
+    if (!has_rows) {
+        job_snapshot_retry_if_short(planner->job->job, slice_of(part->out->data + planner->begin,
+                                                                part->out->size - planner->begin));
+        job_exit_if_aborted(planner->job->job);
+        return;
+    }
     planner_check_reply_size(planner, reply->size);
     coordinator_release(&planner->coordinator);
     planner_reply(planner, buf_slice(reply));
