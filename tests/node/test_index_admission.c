@@ -144,6 +144,7 @@ TEST(index_admission, earlier_swaps_and_flushes_of_a_transaction_count)
 TEST(index_admission, a_swap_sees_the_writes_before_it_in_a_pipeline)
 {
     open_for_swap();
+    node.disk.latency_min = node.disk.latency_max = 50; /* The sample could end before the flush. */
     send_as(0, "SELECT 1\r\nFLUSHDB\r\nSWAPDB 0 1");
     fixture_run(&node, 1000);
     EXPECT_TRUE(slice_equal(buf_slice(&node.clients[0].out), slice_text("+OK\r\n+OK\r\n+OK\r\n")));

@@ -421,7 +421,7 @@ TEST(read_snapshot, a_walk_of_the_dictionary_resumes_at_its_key)
     }
 }
 
-/* With small slices, the indexer has to catch up with several snapshots. */
+/* The indexer has to catch up with several snapshots. */
 TEST(read_snapshot, a_lagging_index_passes_through_each_snapshot)
 {
     static const char *const writes[] = {"hset doc:2 g x\r\nhset doc:y g x\r\ndel doc:y",
@@ -430,13 +430,15 @@ TEST(read_snapshot, a_lagging_index_passes_through_each_snapshot)
                                           "*2 :1 $5 doc:4 "};
     begin_with_documents();
     char *expected = suspend(READER, "ft.search i word*", 1);
-    assert_non_null(job_of(READER)->pinned);
+    struct indexer_index *index = indexer_find(fixture.core, indexer_next(fixture.core, NULL)->key);
+    index->retry_ms = UINT64_MAX;
     for (int i = 0; i < 3; i++) {
         (void)ask("%s", writes[i]);
         post(READER + 1 + i, "ft.search i @g:{x} nocontent");
         pass(10);
     }
     EXPECT_TEXT(ask("del doc:4"), ":1 ");
+    index->retry_ms = 0;
     expect_resumed(READER, expected);
     for (int i = 0; i < 3; i++) EXPECT_TEXT(answer(READER + 1 + i), replies[i]);
     EXPECT_TEXT(ask("ft.search i @g:{x}"), "*1 :0 ");

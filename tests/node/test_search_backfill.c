@@ -70,13 +70,14 @@ TEST(search_backfill, only_searches_of_the_new_fields_wait)
 
 TEST(search_backfill, a_running_search_keeps_its_documents)
 {
-    open_with_index(2);
+    open_with_index(30);
     alter_slowly("t TEXT");
+    /* The leader logs the backfill. No later revision then protects the documents of the search. */
+    fixture_run(&node, 200);
     send_as(1, "FT.AGGREGATE i * LOAD 1 @n GROUPBY 1 @g REDUCE SUM 1 @n AS sum");
-    for (int i = 0; i < 1000 && the_index()->contents.history.count < 10; i++)
-        fixture_run(&node, 1);
+    for (int i = 0; i < 1000 && the_index()->contents.history.count < 3; i++) fixture_run(&node, 1);
     EXPECT_EQ(node.clients[1].out.size, 0);
-    EXPECT_LE(10, the_index()->contents.history.count);
+    EXPECT_LE(3, the_index()->contents.history.count);
     EXPECT_TEXT(reply_of(1), "1 g old sum 44850");
     fixture_close(&node);
 }

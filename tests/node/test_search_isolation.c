@@ -125,12 +125,14 @@ TEST(search_isolation, a_search_in_a_transaction_takes_its_turn_too)
 {
     begin_with_large_values();
     suspend_large_search(1);
-    post(2, "multi\r\n" LARGE_SEARCH "\r\nexec");
-    pass(2000);
+    /* A large reply would count for the job itself. */
+    post(2, "multi\r\nft.aggregate i * timeout 0 load 1 @body sortby 1 @body max 1000 groupby 1 "
+            "@t\r\nexec");
+    pass(8000); /* It would have ended by now. */
     assert_non_null(job_of(2));
     job_wake(job_of(1));
     EXPECT_BEGINS(answer(1), "*2001 :1000 ");
-    EXPECT_BEGINS(answer(2), "+OK +QUEUED *1 *2001 :1000 ");
+    EXPECT_BEGINS(answer(2), "+OK +QUEUED *1 *2 :1 ");
     end();
 }
 
