@@ -386,4 +386,11 @@ MUTANTS = [
         "    shard->core->more = true;\n    if (may_log(shard)) {",
         ["scenarios clock.a_waiting_transaction_does_not_spin"],
     ),
+    (
+        "reclaim: a job waits for the expiry that it has paused",
+        "node/engine/memory/reclaim.c",
+        "    shard->jobs.running = NULL;\n",
+        "",
+        ["test_isolation isolation.a_job_does_not_wait_for_the_room"],
+    ),
 ]

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/engine/batch/recent_keys.h"
+#include "node/engine/eviction/eviction.h"
 #include "tests/node/turn_fixture.h"
 
 /* About 250 turns, of a millisecond each. */
@@ -84,6 +85,25 @@ TEST(isolation, while_expiry_is_paused_only_readers_of_held_keys_wait_and_stamps
     EXPECT_TEXT(answer(2), "$1 1 ");
     EXPECT_TEXT(answer(3), ":2 ");
     EXPECT_EQ(shard()->jobs.paused_ms, 0);
+    end();
+}
+
+/* A participant asks from within its job. It would wait for a deletion that it prevents itself. */
+TEST(isolation, a_job_does_not_wait_for_the_room_of_keys_that_it_keeps_alive)
+{
+    begin();
+    EXPECT_TEXT(ask("set first 1 px 50\r\nset held %0900d px 150", 1), "+OK +OK ");
+    begin_long(1, "redis.call('get', 'first') redis.call('get', 'held')" LONG "return 1");
+    UNTIL(shard()->jobs.paused_ms != 0)
+    EXPECT_TEXT(ask("kv.budget 0 maxbytes 500"), "+OK ");
+    pass(150);
+    EXPECT_TRUE(eviction_is_full(&shard()->eviction, 0));
+
+    shard()->jobs.running = shard()->jobs.list[0];
+    shard()->expiry.reclaim.index = 0; /* It measures again. */
+    EXPECT_FALSE(reclaim_frees_room(shard(), 0, 0));
+    shard()->jobs.running = NULL;
+    EXPECT_TEXT(answer(1), ":1 ");
     end();
 }
 

@@ -166,7 +166,11 @@ static struct reclaim *measure(struct shard *shard)
     reclaim->time = shard->now;
     reclaim->garbage_size = 0;
     uint64_t front = 0;
+    /* The deletion runs outside any job, so a job that asks holds it back like any other. */
+    struct job *const running = shard->jobs.running;
+    shard->jobs.running = NULL;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) front += measure_database(shard, reclaim, i);
+    shard->jobs.running = running;
 
     if (front != reclaim->front) reclaim->front_ms = shard->core->now_ms;
     reclaim->front = front;
