@@ -209,13 +209,13 @@ static bool advance_samples(struct core *core, struct admission *admission)
 
 /* ---- other shards ---------------------------------------------------------------------------- */
 
-/* A shard that the command does not change may have a backfill on the same nodes. */
+/* A shard that the command does not change may have a backfill on the same nodes. Its outage must cause no delay. */
 static void ask_shards(struct core *core, struct admission *admission)
 {
     const struct index_estimate_request request = request_of(admission);
     const struct slice args[] = {slice_text(INDEX_ESTIMATE_COMMAND),
                                  buf_slice(&admission->request)};
-    uint64_t owners = 0;
+    uint64_t owners = 0, changed = 0;
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
         const bool is_changed = request.key.size > 0 ? database == schema_key_database(request.key)
                                                      : request.sources[database] != database;
@@ -223,10 +223,12 @@ static void ask_shards(struct core *core, struct admission *admission)
             const uint8_t owner = core->sharding->map->owners[database][slot];
             admission->shares[owner].slot_counts[database] += is_changed;
             owners |= UINT64_C(1) << owner;
+            changed |= (uint64_t)is_changed << owner;
         }
     }
     for (uint32_t shard = 0; shard < SHARDS_MAX; shard++) {
         if ((owners >> shard & 1) == 0 || shard == core->shard->id) continue;
+        if ((changed >> shard & 1) == 0 && shard_status_leader(core, shard) == 0) continue;
         const struct bus_address to = shard_status_address(core, shard);
         if (to.node != 0) rpc_send(core, &admission->shares[shard].rpc, to, args, 2);
     }

@@ -162,6 +162,21 @@ class Shards(Case):
                 self.assertRegex(str(second), TOO_LARGE)
                 self.assertEqual([0], client.call("FT.SEARCH", "notes", "word"))
 
+    def test_a_swap_does_not_wait_for_another_shard_that_has_no_leader(self):
+        cluster = self.enterContext(ShardedCluster(3, shards=1, park=30_000))
+        first, second, third = cluster.nodes
+        cluster.add_shard(second, third)
+        cluster.run("MOVE", 5, 1)
+        cluster.lead(first, third)
+        client = self.connect(first)
+        run(client, ["FT.CREATE notes SCHEMA kind TAG".split(), ("HSET", "k", "kind", "note")])
+        third.kill()
+        harness.wait_until("shard 1 has no leader", lambda: not cluster.shards(first)[1]["leader"])
+        begun = time.monotonic()
+        for _ in range(4):
+            self.assertEqual("OK", client.call("SWAPDB", 0, 2))
+        self.assertLess(time.monotonic() - begun, 15)  # Each would wait 6 seconds for a report.
+
     def test_old_fields_are_searched_and_written_while_new_ones_are_indexed(self):
         client = self.start(split=[0])
         client.call(*"FT.CREATE notes SCHEMA kind TAG".split())
