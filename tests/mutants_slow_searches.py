@@ -87,6 +87,13 @@ MUTANTS = [
         scenario("transactions_that_wait_for_a_build"),
     ),
     (
+        "slow searches: a queued transaction has no timeout",
+        "node/engine/jobs/task_timer.c",
+        "eval->write_set == NULL && head->task.has_search",
+        "false",
+        scenario("a_transaction_times_out_while"),
+    ),
+    (
         "slow searches: one starts beside another that must run alone",
         "node/engine/jobs/job_admission.c",
         "        if (jobs->has_exclusive_search) return 0;\n",

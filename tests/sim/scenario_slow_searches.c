@@ -168,6 +168,23 @@ TEST(slow_searches, so_do_many_in_transactions_across_shards)
     crowd(SPLIT, true);
 }
 
+TEST(slow_searches, a_transaction_times_out_while_it_waits_for_a_place)
+{
+    for (uint32_t database = SPLIT; database <= WHOLE; database++) {
+        struct sim *sim = begin_with_documents(15, database);
+        struct sim_session *client = connect_to(sim, 0, database);
+        struct sim_session *searchers[SEARCHER_COUNT];
+        for (uint32_t i = 0; i < SEARCHER_COUNT; i++) searchers[i] = connect_to(sim, 0, database);
+        for (uint32_t i = 0; i < SEARCHER_COUNT; i++)
+            sim_session_send(searchers[i], "MULTI\r\n%s\r\nEXEC", SLOW_WITH(" TIMEOUT 0"));
+        run_for(sim, 50);
+        send_transaction(client, "GET k\r\n" SLOW_WITH(" TIMEOUT 200"), 2);
+        expect_timeout(client, now_ms(sim), 200, 120);
+        for (uint32_t i = 0; i < SEARCHER_COUNT; i++) sim_session_close(searchers[i]);
+        scenario_end(sim);
+    }
+}
+
 /* The work of an iteration is what a real read pays for. */
 TEST(slow_searches, they_get_a_quarter_of_their_slices_beside_another_read)
 {

@@ -139,6 +139,7 @@ static void init_owner(struct job *job)
 static struct job *job_create(const struct eval *eval, void (*function)(struct eval *eval))
 {
     struct shard *shard = eval->shard;
+    task_timer_begin_job(eval);
     /* A job can allocate faster than the iterations free what earlier jobs, or its own last attempt, have left. */
     for (uint32_t i = 0; i < CREATE_FREE_STEPS && shard->jobs.to_free != NULL; i++)
         arena_free_some(&shard->jobs.to_free);

@@ -30,11 +30,18 @@ static uint64_t age_of(const struct eval *eval)
     return task_timer_age_ms(eval->session, has_parts ? job->created_ms : eval->core->now_ms);
 }
 
-/* The timeout of a part ends only that part. */
+/* The timeout of a part ends only that part. After an inline attempt, it ends the transaction's wait for a job. */
 static void set_deadline(struct eval *eval, uint64_t deadline_ms)
 {
     eval->task->deadline_ms = deadline_ms;
-    if (eval->whole == NULL) eval->session->head.deadline_ms = deadline_ms;
+    struct head *head = &eval->session->head;
+    if (eval->whole == NULL || (eval->write_set == NULL && head->task.has_search))
+        head->deadline_ms = deadline_ms;
+}
+
+void task_timer_begin_job(const struct eval *eval)
+{
+    if (eval->session->head.task.has_search) eval->session->head.deadline_ms = 0;
 }
 
 void task_timer_start(struct eval *eval, uint64_t timeout_ms)

@@ -23,6 +23,8 @@ void task_timer_set_age(struct session *session, uint64_t now_ms, uint64_t age_m
 
 /* Makes the task fail once its command is older than @timeout_ms; 0: never. Does nothing if its timer runs. */
 void task_timer_start(struct eval *eval, uint64_t timeout_ms);
+/* Call when the outermost command @eval gets a job. */
+void task_timer_begin_job(const struct eval *eval);
 /* For a job that goes on with other work. */
 void task_timer_stop(struct eval *eval);
 /* The time until the next task_timer_start() does not count, even if the command restarts meanwhile. */

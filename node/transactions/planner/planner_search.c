@@ -243,13 +243,14 @@ void planner_search(struct planner *planner)
     struct buf *reply = task_buf(planner->job);
     search_start_timer(&search);
     const bool has_rows = execute(planner, &search, reply);
-    task_timer_stop(planner->job);
+    /* The timer goes on while the retry waits for its turn. */
     if (!has_rows) {
         job_snapshot_retry_if_short(planner->job->job, slice_of(part->out->data + planner->begin,
                                                                 part->out->size - planner->begin));
         job_exit_if_aborted(planner->job->job);
-        return;
     }
+    task_timer_stop(planner->job);
+    if (!has_rows) return;
     planner_check_reply_size(planner, reply->size);
     coordinator_release(&planner->coordinator);
     planner_reply(planner, buf_slice(reply));
