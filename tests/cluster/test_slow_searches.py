@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """test_slow_searches.py - slow searches end in time, and delay no client that does not search."""
 
+import os
 import random
 import select
 import time
 import unittest
+from unittest import mock
 
 import harness
 from harness import Cluster, wait_until
@@ -82,7 +84,11 @@ class Split(OneShard):
 class LittleMemory(unittest.TestCase):
     def test_transactions_across_shards_that_do_not_fit_together_take_turns(self):
         search = "FT.AGGREGATE i * LOAD 1 @text GROUPBY 1 @text REDUCE COUNT 0 AS c GROUPBY 0 REDUCE SUM 1 @c AS s TIMEOUT 0"
-        node = self.enterContext(ShardedCluster(1, shards=2, split=[0], **{**OPTIONS, "memory_limit": "160mb"})).nodes[0]
+        limit = "160mb"
+        if harness.sanitizer_flags():  # Its memory counts too, including what has been freed.
+            limit = "400mb"
+            self.enterContext(mock.patch.dict(os.environ, ASAN_OPTIONS="exitcode=99:verify_asan_link_order=0:quarantine_size_mb=8"))
+        node = self.enterContext(ShardedCluster(1, shards=2, split=[0], **{**OPTIONS, "memory_limit": limit})).nodes[0]
         clients, chooser = [self.enterContext(node.client(PATIENCE * 2)) for _ in range(8)], random.Random(1)
         clients[0].call(*"FT.CREATE i SCHEMA text TEXT".split())
         for first in range(0, 29_000, 500):
