@@ -193,8 +193,13 @@ void store_note_damage(struct store *store, uint32_t file, uint64_t offset, uint
 /* The same for the file with the entry at @index. */
 void store_note_entry(struct store *store, uint64_t index);
 const struct damage *store_damage(const struct store *store);
-/* Is a sealed file damaged beyond repair: neither it nor its hint says what was in it? A restart would be refused. */
-bool store_lost(struct store *store, struct damage_fault *fault);
+enum store_loss {
+    STORE_LOSS_NONE,
+    STORE_LOSS_SUSPECTED, /* The hint of a damaged file was unreadable once, and will be read again. */
+    STORE_LOSS_CERTAIN, /* Neither the file nor its hint says what was in it. */
+};
+/* Whether a sealed file is damaged beyond repair, so that a restart would be refused. Sets @fault if it is. */
+enum store_loss store_loss(struct store *store, struct damage_fault *fault);
 /* Values that have to come from others, for node/replication/repair/repair_values.h. */
 struct value_repair *store_value_repair(struct store *store);
 /* The state hash after entry @index; false when that is not remembered or not reached. */

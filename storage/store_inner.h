@@ -103,6 +103,7 @@ struct store {
     struct value_repair value_repair; /* what others are asked for */
     struct store_scrub scrub;
     uint64_t rolled_base;   /* the log was rolled for the sake of a damaged file at this base */
+    bool has_rolled_entry;  /* That segment had an applied entry, so the base will advance. */
     uint64_t unblock_ms;    /* when files that could not be repaired are tried again; 0: none */
     uint64_t stamp_ms;      /* Highest of all entries applied. */
     struct offsets offsets; /* What they say of the wall clock. */

@@ -106,33 +106,38 @@ static COLD void roll_for_damage(struct store *store)
 {
     const struct manifest *manifest = &store->manifest;
     const struct log_segment *active = store->log.active;
-    if (active == NULL) return;
-    if (store->rolled_base == manifest->base_index || active->file.used <= SEGMENT_BLOCK_SIZE)
+    if (active == NULL || active->file.used <= SEGMENT_BLOCK_SIZE) return;
+    const bool has_entry = active->file.first_index <= store->applied_index;
+    if (store->rolled_base == manifest->base_index && (store->has_rolled_entry || !has_entry))
         return;
     for (uint32_t i = 0; i < manifest->file_count; i++) {
         const struct log_file *file = &manifest->files[i];
         if (file->last_index < store->log.first_index && i + 1 < manifest->file_count) continue;
         if (!damage_has(&store->damage, file->number)) continue;
         log_roll(&store->log);
-        if (store->log.active != active) store->rolled_base = manifest->base_index;
+        if (store->log.active == active) return;
+        store->rolled_base = manifest->base_index;
+        store->has_rolled_entry = has_entry;
         return;
     }
 }
 
-bool store_lost(struct store *store, struct damage_fault *fault)
+enum store_loss store_loss(struct store *store, struct damage_fault *fault)
 {
+    enum store_loss loss = STORE_LOSS_NONE;
     for (uint32_t i = 0; i < store->damage.count; i++) {
         const struct damage_spot *spot = &store->damage.spots[i];
         const struct file_info *file = file_catalog_find(&store->catalog, spot->file);
         char name[SEGMENT_NAME_SIZE];
         if (file == NULL || file->state != FILE_SEALED) continue;
+        if (file->hint_failures > 0) loss = STORE_LOSS_SUSPECTED;
         if (file->hint_size > 0 && file->hint_failures < HINT_FAILURES) continue;
         table_file_name(name, store->config.folder, &file->file);
         damage_fault_set(fault, DAMAGE_STATE, name, spot->offset,
                          "corrupt, and so is the hint file that lists its contents");
-        return true;
+        return STORE_LOSS_CERTAIN;
     }
-    return false;
+    return loss;
 }
 
 /* Another node may have come back that has what was missing. */

@@ -393,4 +393,25 @@ MUTANTS = [
         "",
         ["test_isolation isolation.a_job_does_not_wait_for_the_room"],
     ),
+    (
+        "repair: the roll of an empty segment is the last one at its base",
+        "storage/store_repair.c",
+        "store->has_rolled_entry = has_entry;",
+        "store->has_rolled_entry = true;",
+        ["test_store_damage store_damage.one_entry_after"],
+    ),
+    (
+        "repair: the wait for a quarantine begins after the second read of a hint",
+        "storage/store_repair.c",
+        "if (file->hint_failures > 0) loss",
+        "if (file->hint_failures > 1) loss",
+        ["scenarios damage.f10_the_second_failed_read"],
+    ),
+    (
+        "repair: a suspected loss begins a quarantine",
+        "node/replication/repair/loss.c",
+        "if (found != STORE_LOSS_CERTAIN) return;",
+        "",
+        ["scenarios damage.f10_one_failed_read"],
+    ),
 ]

@@ -643,7 +643,50 @@ TEST(damage, f07_a_sealed_file_lost_with_its_hint_heals_without_a_restart)
     }
 }
 
-/* The same of two nodes of three at once: they do not both go, and in the end all are whole. */
+static bool patient_suspects_loss(struct sim *sim)
+{
+    struct damage_fault fault;
+    return store_loss(core_store(sim->nodes[patient].core), &fault) != STORE_LOSS_NONE;
+}
+
+/* Returns after the first failed read of the hint of a corrupt file, which stays unreadable. */
+static struct sim *begin_with_unreadable_hint(uint64_t seed)
+{
+    struct sim *sim = scenario_begin(3, 3, seed);
+    fill_for_long(sim, 120);
+    sim_run_for(sim, 500);
+    patient = (sim_leader(sim) + 1) % 3;
+    struct sim_disk *disk = &sim->nodes[patient].disk;
+    const char *name = sealed_file(disk, 0, ".log");
+    (void)snprintf(disk->read_error, sizeof disk->read_error, "%.*s.idx", (int)strlen(name) - 4,
+                   name);
+    sim_disk_flip(disk, name, (4096ul * 4 + 500) * 8);
+    EXPECT_TRUE(sim_run_until_true(sim, 30000, patient_is_damaged));
+    scenario_set(sim, NOBODY, "k", seed);
+    EXPECT_TRUE(sim_run_until_true(sim, 5000, patient_suspects_loss));
+    return sim;
+}
+
+TEST(damage, f10_the_second_failed_read_of_a_hint_begins_the_quarantine)
+{
+    struct sim *sim = begin_with_unreadable_hint(174);
+    EXPECT_FALSE(sim_run_until_true(sim, 9000, patient_is_quarantined));
+    EXPECT_TRUE(sim_run_until_true(sim, 4000, patient_is_quarantined));
+    sim->nodes[patient].disk.read_error[0] = 0;
+    EXPECT_TRUE(sim_run_until_true(sim, 30000, is_whole));
+    scenario_end(sim);
+}
+
+TEST(damage, f10_one_failed_read_of_a_hint_causes_no_quarantine)
+{
+    struct sim *sim = begin_with_unreadable_hint(175);
+    sim->nodes[patient].disk.read_error[0] = 0;
+    EXPECT_FALSE(sim_run_until_true(sim, 25000, patient_is_quarantined));
+    EXPECT_TRUE(patient_is_repaired(sim));
+    scenario_end(sim);
+}
+
+/* A file and its hint are lost on two nodes of three at once: they do not both go, and in the end all are whole. */
 static bool both_were_quarantined(struct sim *sim)
 {
     uint32_t away = 0;

@@ -222,6 +222,24 @@ TEST(store_damage, a_sealed_file_that_is_missing_is_known_by_its_hint_or_refused
     end();
 }
 
+/* The segment after the damaged file has only a mark, so sealing it does not advance the base. */
+TEST(store_damage, one_entry_after_an_empty_segment_completes_a_repair)
+{
+    begin(10);
+    model_append(&model);
+    model_settle(&model);
+    EXPECT_FALSE(store_seal_upto(model.store, model.last_index));
+    model_idle(&model);
+    store_note_damage(model.store, 1, SEGMENT_BLOCK_SIZE, SEGMENT_BLOCK_SIZE);
+    model_idle(&model);
+    EXPECT_EQ(store_stats(model.store).seals, 2);
+
+    fill(1);
+    EXPECT_EQ(store_damage(model.store)->count, 0);
+    model_compare(&model);
+    end();
+}
+
 TEST(store_damage, a_damaged_value_is_an_error_and_never_a_value)
 {
     begin(900);

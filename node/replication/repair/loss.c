@@ -303,15 +303,17 @@ static COLD void give_up_lost(struct shard *shard, uint64_t now_ms)
     struct loss *loss = &shard->integrity->loss;
     struct damage_fault fault = {0};
     const bool is_away = loss_quarantined(shard) || replica_installing(shard->replica);
-    const bool is_lost = !is_away && peers_other_voters(shard->peers) > 0 &&
-                         store_lost(shard->store, &fault);
-    if (is_lost) ask_how_they_are(shard, now_ms);
-    if (!is_lost || !is_dispensable(shard)) {
+    const enum store_loss found = !is_away && peers_other_voters(shard->peers) > 0
+                                      ? store_loss(shard->store, &fault)
+                                      : STORE_LOSS_NONE;
+    if (found != STORE_LOSS_NONE) ask_how_they_are(shard, now_ms);
+    if (found == STORE_LOSS_NONE || !is_dispensable(shard)) {
         loss->lost_ms = 0;
         return;
     }
     if (loss->lost_ms == 0) loss->lost_ms = now_ms;
     if (now_ms - loss->lost_ms < (1 + damaged_before(shard)) * LOST_TURN_MS) return;
+    if (found != STORE_LOSS_CERTAIN) return; /* The wait overlaps the one for the second read. */
     loss->lost_ms = 0;
     loss_enter(shard, &fault, now_ms);
 }
