@@ -391,7 +391,14 @@ MUTANTS = [
         "node/engine/memory/reclaim.c",
         "    shard->jobs.running = NULL;\n",
         "",
-        ["test_isolation isolation.a_job_does_not_wait_for_the_room"],
+        ["test_isolation isolation.a_job_does_not_wait_for_the_room_of_keys"],
+    ),
+    (
+        "reclaim: a job waits for the fields of a hash that it has locked",
+        "node/engine/memory/reclaim.c",
+        "if (scan->shard->was_ready && gc_timer_is_locked(",
+        "if (false && gc_timer_is_locked(",
+        ["test_isolation isolation.a_job_does_not_wait_for_the_room_of_fields"],
     ),
     (
         "repair: the roll of an empty segment is the last one at its base",

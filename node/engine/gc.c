@@ -223,6 +223,11 @@ bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *time
     return true;
 }
 
+bool gc_timer_is_locked(struct shard *shard, uint32_t database, const struct gc_timer *timer)
+{
+    return lock_check_write(shard, NULL, database, timer->key) != 0;
+}
+
 void gc_close(struct gc *gc)
 {
     fetch_end(gc->fetch);

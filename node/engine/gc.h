@@ -69,6 +69,8 @@ struct gc_timer {
 };
 /* False at the end. Wall clock timers come after log time timers. */
 bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *timer);
+/* True if the timer cannot fire because its hash is locked, even by a job that has not paused expiry. */
+bool gc_timer_is_locked(struct shard *shard, uint32_t database, const struct gc_timer *timer);
 
 void gc_close(struct gc *gc); /* Resets @gc to its initial state. */
 

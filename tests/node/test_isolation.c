@@ -3,6 +3,7 @@
 
 #include "node/engine/batch/recent_keys.h"
 #include "node/engine/eviction/eviction.h"
+#include "node/engine/locks/lock_manager.h"
 #include "tests/node/turn_fixture.h"
 
 /* About 250 turns, of a millisecond each. */
@@ -104,6 +105,23 @@ TEST(isolation, a_job_does_not_wait_for_the_room_of_keys_that_it_keeps_alive)
     EXPECT_FALSE(reclaim_frees_room(shard(), 0, 0));
     shard()->jobs.running = NULL;
     EXPECT_TEXT(answer(1), ":1 ");
+    end();
+}
+
+TEST(isolation, a_job_does_not_wait_for_the_room_of_fields_in_a_hash_that_it_has_locked)
+{
+    begin();
+    EXPECT_TEXT(ask("hset held field %0900d\r\nhpexpire held 50 fields 1 field", 1), ":1 *1 :1 ");
+    post(1, "eval \"" LONG "return redis.call('del', KEYS[1])\" 1 held");
+    UNTIL(lock_check_write(shard(), NULL, 0, slice_text("held")) != 0)
+    EXPECT_TEXT(ask("kv.budget 0 maxbytes 500"), "+OK ");
+    pass(100);
+    EXPECT_EQ(shard()->jobs.paused_ms, 0);
+    EXPECT_EQ(shard()->jobs.count, 1);
+    EXPECT_TRUE(eviction_is_full(&shard()->eviction, 0));
+
+    EXPECT_FALSE(reclaim_frees_room(shard(), 0, 0));
+    EXPECT_TEXT(answer(1), ":0 ");
     end();
 }
 

@@ -247,7 +247,7 @@ static uint64_t fire_timers_from(struct gc_slice *work, uint64_t from)
         work->has_gc_tasks = true;
         if (!has_budget(work)) return from;
         if (is_pending(work, keydir_info(timer.entry).key) &&
-            lock_check_write(shard, NULL, database, timer.key) == 0)
+            !gc_timer_is_locked(shard, database, &timer))
             (void)gc_fields(shard, database, timer.key, shard->now, 0); /* The timer stays due. */
     }
     return 0;

@@ -106,6 +106,8 @@ static void scan_fields(struct scan *scan, const struct keydir *keys, uint64_t f
     while (scan->steps < STEPS_MAX && gc_timer_next(scan->shard, scan->database, &timer) &&
            timer.due <= to) {
         scan->steps += COLLECTION_STEPS;
+        if (scan->shard->was_ready && gc_timer_is_locked(scan->shard, scan->database, &timer))
+            continue;
         if (may_expire(scan, timer.key, timer.due))
             add_fields(scan, keydir_find(keys, timer.key), from, to);
     }
