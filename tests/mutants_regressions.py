@@ -596,4 +596,11 @@ MUTANTS = [
         "if (rank > 0) return own;",
         ["scenarios quorum_space.a_leader_with_space"],
     ),
+    (
+        "ranges: a short reply is sent before it is complete",
+        "node/commands/ranges/query.c",
+        "out->size - offset >= STREAM_SIZE_MIN;",
+        "out->size - offset > 0;",
+        ["test_query query.a_short_range"],
+    ),
 ]

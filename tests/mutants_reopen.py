@@ -46,7 +46,7 @@ MUTANTS = [
     (
         "reopen: a query continues on the placeholder",
         "node/commands/ranges/query.c",
-        "!has_reader && !query->has_begun)",
+        "!has_reader && !query->has_header)",
         "!has_reader && false)",
         ["scenarios reopen.a_history"],
     ),

@@ -726,6 +726,54 @@ static void set_random(struct fixture *fixture, struct prng *prng, uint32_t key)
     buf_close(&line);
 }
 
+/* Sends @request on connection 3, and flushes when it has produced its first row and waits for the disk. */
+static const char *read_across_flush(struct fixture *fixture, const char *request)
+{
+    struct fixture_client *reader = fixture_client(fixture, 3);
+    fixture->disk.cold_percent = 100;
+    fixture->disk.read_delay = 1000000;
+    fixture_put(fixture, 3, request);
+    fixture_run(fixture, 20);
+    EXPECT_TRUE(reader->session->head.query->has_header);
+
+    EXPECT_TEXT(fixture_say(fixture, "FLUSHALL"), "+OK\r\n");
+    EXPECT_TEXT(fixture_say(fixture, "SET new 1"), "+OK\r\n");
+    fixture->disk.read_delay = 0;
+    fixture_run(fixture, 3000);
+    return fixture_got(fixture, 3);
+}
+
+/* The first value is in memory, and the others are on disk. */
+static void open_with_cold_rows(struct fixture *fixture)
+{
+    struct prng prng = prng_seed(3);
+    fixture_open(fixture);
+    EXPECT_TEXT(fixture_say(fixture, "SET 0 first"), "+OK\r\n");
+    for (uint32_t i = 0; i < 4; i++) set_random(fixture, &prng, i);
+    fixture_restart(fixture);
+}
+
+TEST(query, a_short_range_that_loses_its_revision_restarts)
+{
+    struct fixture fixture;
+    open_with_cold_rows(&fixture);
+    const char *rows = "*1\r\n*3\r\n$3\r\nnew\r\n$1\r\n1\r\n";
+    EXPECT_BYTES(read_across_flush(&fixture, "KV.RANGE 0 z\r\n"), rows, strlen(rows));
+    fixture_close(&fixture);
+}
+
+TEST(query, a_short_range_at_a_lost_revision_fails_as_a_whole)
+{
+    struct fixture fixture;
+    char request[64];
+    open_with_cold_rows(&fixture);
+    (void)snprintf(request, sizeof request, "KV.RANGE 0 z AT %llu\r\n",
+                   (unsigned long long)store_newest_revision(core_store(fixture.core)));
+    EXPECT_BYTES(read_across_flush(&fixture, request), "-COMPACTED", strlen("-COMPACTED"));
+    EXPECT_TEXT(fixture_say_as(&fixture, 3, "PING"), "+PONG\r\n");
+    fixture_close(&fixture);
+}
+
 TEST(query, no_message_continues_a_truncated_reply)
 {
     struct fixture fixture;

@@ -1,5 +1,5 @@
 /* A write across shards is acknowledged only after its node has sent the invalidations. */
-#include "node/commands/ranges/query.h"
+#include "node/commands/ranges/query_inner.h"
 #include "node/pubsub/push.h"
 #include "node/pubsub/tracking/tracking_inner.h"
 #include "node/replication/bus/bus.h"
@@ -209,17 +209,23 @@ static struct sim_session *invalidate_during_query(struct sim *sim, uint32_t sha
     return cache;
 }
 
+static bool has_first_rows(const struct session *session)
+{
+    return session->head.query != NULL && session->head.query->has_header;
+}
+
+/* The first reply stays with its query until it is complete, so the invalidation precedes it and is not repeated. The
+ * second is too long for that. */
 TEST(twopc_tracking, invalidation_overtakes_a_short_reply_in_slices)
 {
     struct sim *sim = begin(81);
     struct sim_session *cache = invalidate_during_query(sim, PARTICIPANT, "p", 2500,
-                                                        query_has_begun);
+                                                        has_first_rows);
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
-    EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(p));
     EXPECT_TEXT(scenario_call(cache, "PING"), "+PONG\r\n");
 
-    cache = invalidate_during_query(sim, BYSTANDER, "b", 2500, query_has_begun);
+    cache = invalidate_during_query(sim, BYSTANDER, "b", 5000, query_has_begun);
     EXPECT_TEXT(receive(cache), INVALIDATE "*1\r\n" ONE(b));
     EXPECT_TRUE(starts_with(receive(cache), "*5\r\n"));
     scenario_end(sim);

@@ -20,12 +20,19 @@
 
 /* A query pauses at this much pending output, unless the client's allowance has grown. */
 #define OUT_PAUSE_SIZE (512u * KIB)
-#define LOOK_AHEAD_MAX 256u /* values requested in one prefetch */
+#define STREAM_SIZE_MIN (64u * KIB) /* A shorter reply is sent only when it is complete. */
+#define LOOK_AHEAD_MAX 256u         /* values requested in one prefetch */
 #define FORWARDED_SMALL_SIZE (256u * KIB)
 #define RESTARTS_MAX 5u
 
 bool query_is_client_full(const struct session *session)
 {
+    /* A reply that is held back does not count as output between slices, so it must not wait for the client. */
+    const struct query *query = session->head.query;
+    if (query->has_header && !query->is_streaming && !session_is_proxy(session) &&
+        session_end(session) - query->reply_begin < STREAM_SIZE_MIN)
+        return false;
+
     const uint64_t room = session->unread.room;
     const uint64_t limit = room > OUTPUT_PAUSE_SIZE ? room : OUT_PAUSE_SIZE;
     return session_end(session) - session->sent >= limit;
@@ -90,7 +97,7 @@ static void query_free(struct query *query)
     buf_close(&query->to);
     buf_close(&query->pattern);
     buf_close(&query->gathered);
-    buf_close(&query->forwarded_reply);
+    buf_close(&query->unsent);
     mem_free(query->part);
     mem_free(query);
 }
@@ -150,6 +157,7 @@ static bool keep_page(struct query *query)
     query_free(core->queries->pages[at]);
     core->queries->pages[at] = query;
     core->queries->count--;
+    buf_close(&query->unsent);
     query->is_kept = true;
     query->kept_ms = core->now_ms;
     return true;
@@ -235,7 +243,29 @@ static void restart(struct query *query)
     query->gathered.size = 0;
     query->count = 0;
     query->done = 0;
+    query->is_blocked = false;
     query->stage = QUERY_WAIT;
+}
+
+/* The offset of the reply in eval.out, while none of it has been sent. */
+static uint64_t reply_offset(const struct query *query, const struct session *session)
+{
+    CHECK(!query->is_streaming);
+    return session_is_proxy(session) ? 0 : query->reply_begin - session->out_base;
+}
+
+/* Discards the reply so far. Returns false if the client has some of it. */
+static bool discard_reply(struct query *query, struct eval *eval)
+{
+    struct session *session = eval->session;
+    if (query->is_streaming) return false;
+    eval->out->size = reply_offset(query, session);
+    query->has_header = false;
+
+    /* The reply has taken the buffers of large values. */
+    fetch_end(session->head.fetch);
+    session->head.fetch = NULL;
+    return true;
 }
 
 bool query_restart_if_migrated(struct query *query, struct eval *eval)
@@ -248,9 +278,9 @@ bool query_restart_if_migrated(struct query *query, struct eval *eval)
 /* Handles data that is no longer retained or cannot be read. */
 static enum query_result handle_read_error(struct query *query, struct eval *eval, enum err err)
 {
-    if (!query->has_begun && err == ERR_LOCKED) return query_wait_for_locks(query);
-    if (query->has_begun && err == ERR_NOT_FOUND) return abort_range(query, eval);
-    if (query->has_begun) {
+    if (!query->has_header && err == ERR_LOCKED) return query_wait_for_locks(query);
+    if (err == ERR_NOT_FOUND && !discard_reply(query, eval)) return abort_range(query, eval);
+    if (query->has_header) {
         /* Close the connection, so that the client retries on another node. */
         logger_write(eval->core, CONFIG_WARN, "range_ended",
                      "client %s: the range at revision %" PRIu64
@@ -280,8 +310,8 @@ static enum query_result handle_read_error(struct query *query, struct eval *eva
 
 void query_put_header(struct query *query, struct eval *eval)
 {
-    if (query->has_begun) return;
-    query->has_begun = true;
+    if (query->has_header) return;
+    query->has_header = true;
     if (query->has_subkeys)
         contents_put_head(&query->subkeys.to,
                           ownership_show(query->revisions, query->subkeys.key_revision),
@@ -560,9 +590,7 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
         if (query->done == 0) resp_put_null_array(eval->out, eval->protocol);
     } else if (query->has_subkeys && query->count == 0) {
         query_put_header(query, eval); /* A stream without entries. */
-    } else if (query->done < query->count && query->has_subkeys &&
-               query->reply_begin != UINT64_MAX) {
-        eval->out->size = query->reply_begin;
+    } else if (query->done < query->count && query->has_subkeys && discard_reply(query, eval)) {
         return query_error(eval, COLLECTION_CORRUPT_TEXT);
     } else if (query->done < query->count) {
         logger_write(eval->core, CONFIG_ERROR, "range_inconsistent",
@@ -624,8 +652,7 @@ void query_take_over(struct eval *eval)
 
 bool query_has_begun(const struct session *session)
 {
-    return session->head.query != NULL && session->head.query->has_begun &&
-           !session_is_proxy(session);
+    return session->head.query != NULL && session->head.query->is_streaming;
 }
 
 void query_drop(struct session *session)
@@ -653,7 +680,7 @@ static enum query_result run_slice(struct query *query, struct eval *eval, int64
      * reader. */
     const bool has_reader = query->stage == QUERY_COUNT || query->stage == QUERY_ELEMENTS;
     if (query->slice_epoch != eval->shard->fetches.epoch && query->stage != QUERY_WAIT &&
-        !has_reader && !query->has_begun)
+        !has_reader && !query->has_header)
         restart(query);
     query->slice_epoch = eval->shard->fetches.epoch;
 
@@ -681,11 +708,30 @@ static void add_slice(struct core *core, struct session *session, bool is_done)
     replies_add_part(core, session, is_last, tracking_is_listening(session));
 }
 
+/* Holds a short reply back until it is complete, so that the query can restart if it loses its revision. */
+static enum query_result run_local_slice(struct query *query, struct eval *eval, int64_t *budget)
+{
+    struct buf *out = eval->out;
+    query->reply_begin = session_end(eval->session);
+    buf_append(out, query->unsent.data, query->unsent.size);
+    query->unsent.size = 0;
+
+    const enum query_result result = run_slice(query, eval, budget);
+    if (query->is_streaming || result == QUERY_DONE) return result;
+    const uint64_t offset = reply_offset(query, eval->session);
+    query->is_streaming = out->size - offset >= STREAM_SIZE_MIN;
+    if (!query->is_streaming && out->size > offset) {
+        buf_append(&query->unsent, out->data + offset, out->size - offset);
+        out->size = offset;
+    }
+    return result;
+}
+
 /* A forwarded reply travels whole, so one that a client of this node would get in pieces may be too large. */
 static enum query_result run_forwarded_slice(struct query *query, struct eval *eval,
                                              int64_t *budget)
 {
-    struct buf *reply = &query->forwarded_reply;
+    struct buf *reply = &query->unsent;
     struct buf *out = eval->out;
     struct queries *queries = eval->core->queries;
     eval->session->proxy.drop_query = query_drop;
@@ -698,7 +744,6 @@ static enum query_result run_forwarded_slice(struct query *query, struct eval *e
     }
 
     eval->out = reply;
-    query->reply_begin = 0;
     enum query_result result = run_slice(query, eval, budget);
     eval->out = out;
     if (query->is_truncated || reply->size > shard_reply_limit(eval->shard) ||
@@ -752,10 +797,9 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     if (budget > shard->work.query_left) budget = shard->work.query_left;
     const int64_t given = budget;
     const uint64_t before = session_end(session);
-    query->reply_begin = query->has_begun ? UINT64_MAX : eval.out->size;
     const enum query_result result = session_is_proxy(session)
                                          ? run_forwarded_slice(query, &eval, &budget)
-                                         : run_slice(query, &eval, &budget);
+                                         : run_local_slice(query, &eval, &budget);
     shard->work.query_left -= given - budget;
     if (query->is_truncated) session->closing = true;
     if (session_end(session) != before || result == QUERY_DONE)

@@ -16,9 +16,10 @@
  * query's revision but not yet rolled forward on this node.
  *
  * What is asked for can go while it is being told (a client so slow that retention and compaction overtake it, a base
- * that is received, FLUSHALL). Once elements have left, the reply goes on as long as its header says: in the place of
- * the first element that is missing stands the error COMPACTED, in those of the others null. When the disk does not
- * give a value, which another node can, the connection is closed. */
+ * that is received, FLUSHALL). The first 64 KiB of a reply are held back, so a short query then restarts, or fails as a
+ * whole if it names its revision. A longer reply keeps the length in its header: the error COMPACTED replaces the first
+ * missing element, and null the others. If a value is unreadable, which it may not be on another node, the connection
+ * is closed. */
 #ifndef KV_COMMANDS_RANGES_QUERY_H
 #define KV_COMMANDS_RANGES_QUERY_H
 
@@ -72,7 +73,7 @@ bool query_run(struct shard *shard, struct session *session, const struct comman
 void query_drop(struct session *session);
 /* Lets go of pages that nobody went on with; @is_all: of all. */
 void query_tick(struct core *core, bool is_all);
-/* A part of the reply to its head command is made. */
+/* Part of the reply to its head command has been sent. */
 bool query_has_begun(const struct session *session);
 
 #endif

@@ -75,15 +75,15 @@ struct query {
     };
     bool is_blocked; /* A value is being read from disk. */
     bool has_awaited_intents;
-    bool has_begun; /* Part of the range has been sent. */
-    /* In eval.out, if none of the reply precedes this slice; otherwise UINT64_MAX. */
-    uint64_t reply_begin;
-    bool has_sent;              /* Output was sent in this slice. */
-    uint64_t count;             /* Elements in the range, once counted. */
-    uint64_t done;              /* Elements sent so far. */
-    struct buf gathered;        /* Buffers a reply that is sent only when complete. */
-    struct buf forwarded_reply; /* In a proxy session, which sends only whole replies. */
-    bool is_truncated;          /* The reply cannot be completed. */
+    bool has_header;      /* The reply has been started, but perhaps not sent. */
+    bool is_streaming;    /* Part of the reply has been sent. */
+    uint64_t reply_begin; /* session_end() before this slice. */
+    bool has_sent;        /* Output was sent in this slice. */
+    uint64_t count;       /* Elements in the range, once counted. */
+    uint64_t done;        /* Elements sent so far. */
+    struct buf gathered;  /* Buffers a reply that is sent only when complete. */
+    struct buf unsent;    /* The reply so far, while it is short or forwarded. */
+    bool is_truncated;    /* The reply cannot be completed. */
     /* For a collection stored as subkeys. `past` then reads its elements. */
     bool has_subkeys;
     struct query_subkeys subkeys;
