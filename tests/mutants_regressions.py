@@ -603,4 +603,18 @@ MUTANTS = [
         "out->size - offset > 0;",
         ["test_query query.a_short_range"],
     ),
+    (
+        "repair: a leader that has seen a regression stays once the quarantine is over",
+        "node/replication/repair/loss.c",
+        "is_deaf = replica_has_regressed(shard->replica);",
+        "is_deaf = replica_has_regressed(shard->replica) && any_quarantined(shard);",
+        ["scenarios damage.a_leader_gives_way_although"],
+    ),
+    (
+        "repair: the only voter keeps its term after a learner has regressed",
+        "node/replication/repair/loss.c",
+        "return peers_voters(shard->peers) == 1 ||",
+        "return peers_voters(shard->peers) == 0 ||",
+        ["scenarios member.the_learner_of_a_single_voter"],
+    ),
 ]

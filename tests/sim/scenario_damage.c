@@ -1,6 +1,7 @@
 /* Disks that change or lose what was acknowledged: the node recovers from the others, and nothing is undone. */
 #include "tests/sim/scenario.h"
 
+#include "node/replication/repair/integrity.h"
 #include "node/server/core_inner.h"
 #include "raft/replica.h"
 #include "storage/store.h"
@@ -138,6 +139,33 @@ TEST(damage, a_leader_that_remembers_void_acknowledgements_gives_way)
         EXPECT_TRUE(replica_term(core_replica(sim->nodes[patient].core)) > term);
         scenario_end(sim);
     }
+}
+
+static bool leader_has_regressed(struct sim *sim)
+{
+    const uint32_t leader = sim_leader(sim);
+    return leader == NOBODY || replica_has_regressed(core_replica(sim->nodes[leader].core));
+}
+
+/* Otherwise it would reject every membership change, including the replacement of that node. */
+TEST(damage, a_leader_gives_way_although_the_node_that_regressed_has_died)
+{
+    struct sim *sim = scenario_begin(3, 3, 56);
+    scenario_fill(sim, 20);
+    const struct core *leader = sim->nodes[sim_leader(sim)].core;
+    /* As after a transfer that has failed. */
+    leader->shard->integrity->loss.transfer_ms = leader->now_ms + 3000;
+    patient = (sim_leader(sim) + 1) % 3;
+    sim_crash(sim, patient, false);
+    lose_log(&sim->nodes[patient].disk);
+    spoil_manifest(&sim->nodes[patient].disk);
+    EXPECT_TRUE(sim_start(sim, patient));
+    EXPECT_TRUE(sim_run_until_true(sim, 2000, leader_has_regressed));
+
+    sim_crash(sim, patient, false);
+    sim_run_for(sim, 6000);
+    EXPECT_FALSE(leader_has_regressed(sim));
+    scenario_end(sim);
 }
 
 /* Power goes at each change of the disk while the node recovers; it goes on from where it was, and never forgets. */

@@ -337,6 +337,26 @@ TEST(member, learners_beside_one_voter_elect_nobody)
     scenario_end(sim);
 }
 
+/* The leader needs a new term to replicate to it again, and has nobody to transfer leadership to. */
+TEST(member, the_learner_of_a_single_voter_resyncs_after_a_loss)
+{
+    struct sim *sim = begin(1, 5);
+    add(sim, 1, SIM_WISH_LEARNER);
+    scenario_fill(sim, 30);
+    sim_run_for(sim, 500);
+    sim_machine_stop(sim, 1);
+    sim_disk_flip(&sim->nodes[1].disk, "shard-0000/MANIFEST", 333);
+    sim->nodes[1].is_decayed = true;
+    sim->nodes[1].durable.has_promises = false;
+    start(sim, 1);
+    EXPECT_TRUE(core_quarantined(sim->nodes[1].core));
+
+    sim_run_for(sim, 10000);
+    EXPECT_FALSE(core_quarantined(sim->nodes[1].core));
+    add(sim, 2, SIM_WISH_VOTER);
+    scenario_end(sim);
+}
+
 /* One has lost its log, and the disk of another one is gone: only the leader has everything. */
 TEST(member, a_lost_disk_is_not_replaced_while_another_node_recovers)
 {

@@ -408,6 +408,13 @@ static bool any_quarantined(const struct shard *shard)
     return false;
 }
 
+/* The only voter elects itself. Of two, the quarantined one votes for the other. */
+static bool is_sure_of_election(const struct shard *shard)
+{
+    return peers_voters(shard->peers) == 1 ||
+           (peers_pair(shard->peers) != 0 && any_quarantined(shard));
+}
+
 /* Returns a voter that has its search indexes and could take over at once, or 0. */
 static COLD uint64_t searchable_voter(const struct shard *shard, uint64_t now_ms)
 {
@@ -437,11 +444,12 @@ static COLD void give_way_for_searches(struct shard *shard, uint64_t now_ms)
     shard_want_transfer(shard, target, now_ms);
 }
 
-/* A leader that should not lead lets another one do it. */
+/* A leader that should not lead lets another one do it. One that has seen a follower regress rejects membership changes
+ * for the rest of its term, so it gives way even if that follower has since recovered or died. */
 static void give_way(struct shard *shard, uint64_t now_ms)
 {
     struct loss *loss = &shard->integrity->loss;
-    const bool is_deaf = replica_has_regressed(shard->replica) && any_quarantined(shard);
+    const bool is_deaf = replica_has_regressed(shard->replica);
     const bool is_damaged = shard->peers->self_damaged;
     if (now_ms < loss->transfer_ms || (!is_deaf && !is_damaged)) return;
     loss->transfer_ms = now_ms + 5 * shard->config->election_timeout_ms;
@@ -449,8 +457,8 @@ static void give_way(struct shard *shard, uint64_t now_ms)
         logger_write(shard->core, CONFIG_INFO, "transfer_for_recovery",
                      "transferring leadership, so that a node that lost its state can resync");
         shard_want_transfer(shard, 0, now_ms);
-    } else if (is_deaf && peers_pair(shard->peers) != 0) {
-        /* Of two voters the other one may be voted for, so there will be a leader: this node, in a new term. */
+    } else if (is_deaf && is_sure_of_election(shard)) {
+        /* The restart begins a new term. */
         replica_restart(shard->replica);
     } else if (is_damaged && has_heir(shard, true)) {
         shard_want_transfer(shard, 0, now_ms);
