@@ -229,6 +229,11 @@ TEST(mixed_exemption, a_limit_excuses_only_the_commands_that_it_concerns)
     assert_true(is_error_excused(read, "NOSPACE the disk is full, and a large transaction"));
     assert_false(is_error_excused(search, "NOSPACE the disk is full, and a large transaction"));
     assert_false(is_error_excused(read, "NOSPACE the disk is full, and an earlier change"));
+    const char *in_doubt = "NOSPACE a transaction whose outcome must be written first";
+    assert_false(is_error_excused(read, in_doubt));
+    read->causes.has_outage = true;
+    assert_true(is_error_excused(read, in_doubt));
+    read->causes.has_outage = false;
 
     read->causes.has_full_index = search->causes.has_full_index = true;
     assert_true(is_error_excused(search, "OOM the search index"));
@@ -343,6 +348,26 @@ TEST(mixed_exemption, a_search_times_out_only_late_and_with_the_shortest_slices)
     assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
     config->search_timeout_ms /= 2;
     config->slice_units++;
+    assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
+}
+
+TEST(mixed_exemption, a_search_times_out_on_paced_cuts_only_over_slow_links)
+{
+    reset();
+    struct config *config = &sim.nodes[0].config;
+    struct mixed_op *op = add("ft.search docs *", 0, SHARD_0 | SHARD_1);
+    const struct slice error = slice_text("-ERR Timeout limit was reached");
+    config->slice_units = MIXED_SLICE_UNITS_MIN + 1;
+    config->search_timeout_ms = NOW_MS - SENT_MS;
+    op->causes.cut_ms = op->causes.paced_ms = SENT_MS;
+    assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
+    mixed.features.links = LINKS_DISTANT;
+    assert_true(IS_EXEMPT(ERROR, .op = op, .text = error));
+
+    config->search_timeout_ms *= 2;
+    assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
+    config->search_timeout_ms /= 2;
+    op->causes.paced_ms--;
     assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
 }
 

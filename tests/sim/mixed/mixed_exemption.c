@@ -389,6 +389,12 @@ static bool writes_to_full_disk(const struct mixed_anomaly *anomaly)
     return has_full_disk(anomaly) && !is_read(anomaly->op);
 }
 
+/* A follower uses up its reserve only while the others form a quorum, so it takes a second fault to need it. */
+static bool has_full_disk_in_outage(const struct mixed_anomaly *anomaly)
+{
+    return has_full_disk(anomaly) && has_outage(anomaly);
+}
+
 static bool has_full_index(const struct mixed_anomaly *anomaly)
 {
     return anomaly->op->causes.has_full_index;
@@ -412,13 +418,27 @@ static bool swaps_with_tiny_index(const struct mixed_anomaly *anomaly)
            has_form(anomaly->op, "swapdb");
 }
 
-/* With the shortest slices, any command can take seconds. The leader's clock may run fast. */
-static bool has_outlasted_search_timeout(const struct mixed_anomaly *anomaly)
+static bool reaches_search_timeout(const struct mixed_anomaly *anomaly)
 {
     const struct config *config = &anomaly->mixed->sim->nodes[0].config;
     const uint64_t waited_ms = anomaly->op->answered_ms - anomaly->op->sent_ms;
-    return config->slice_units <= MIXED_SLICE_UNITS_MIN && has_form(anomaly->op, SEARCHES) &&
-           waited_ms >= config->search_timeout_ms - config->search_timeout_ms / 10;
+    return waited_ms >= config->search_timeout_ms - config->search_timeout_ms / 10;
+}
+
+/* With the shortest slices, any command can take seconds. The leader's clock may run fast. */
+static bool has_outlasted_search_timeout(const struct mixed_anomaly *anomaly)
+{
+    return anomaly->mixed->sim->nodes[0].config.slice_units <= MIXED_SLICE_UNITS_MIN &&
+           has_form(anomaly->op, SEARCHES) && reaches_search_timeout(anomaly);
+}
+
+/* Over slow links, each attempt at a contended cut takes half a second, and is followed by the longest pause. */
+static bool times_out_on_slow_cuts(const struct mixed_anomaly *anomaly)
+{
+    const struct mixed_op *op = anomaly->op;
+    const bool is_paced = op->causes.cut_ms != 0 && op->causes.paced_ms >= op->causes.cut_ms &&
+                          searches_over_slow_links(anomaly->mixed, op);
+    return (is_paced || loses_tiny_snapshots(anomaly)) && reaches_search_timeout(anomaly);
 }
 
 static bool grows_full_index(const struct mixed_anomaly *anomaly)
