@@ -66,7 +66,7 @@ class Volume:
         self.path.mkdir()
 
         # A page of a file on disk would stall the server during its writeback.
-        descriptor = os.memfd_create("control")
+        descriptor = harness.memfd_create("control")
         stack.callback(os.close, descriptor)
         os.ftruncate(descriptor, 2 * TRIPLE.size)
         self.control = mmap.mmap(descriptor, 0)

@@ -606,6 +606,14 @@ def run_quiet(*arguments):
 CLONE_NEWNS = 0x00020000
 
 
+def memfd_create(name):
+    """A Python that was built for an old glibc, such as conda-forge's, lacks os.memfd_create()."""
+    descriptor = ctypes.CDLL(None, use_errno=True).memfd_create(name.encode(), 1)  # MFD_CLOEXEC
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), f"memfd_create: {os.strerror(ctypes.get_errno())}")
+    return descriptor
+
+
 @functools.cache
 def enter_mount_namespace():
     """Hides this program's later mounts from other tests. A mount namespace that one of those created would copy them,

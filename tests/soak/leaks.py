@@ -15,6 +15,7 @@ import time
 from typing import NamedTuple
 
 import faultio
+import harness
 
 SETTLE_SECONDS = 15  # A flush frees memory in the background.
 INTERVALS = 3  # Between the flushes.
@@ -47,7 +48,7 @@ class Heap:
 
     def __init__(self, node, stack):
         self.node = node
-        descriptor = os.memfd_create("heap")  # The writeback of a file on disk would stall malloc().
+        descriptor = harness.memfd_create("heap")  # The writeback of a file on disk would stall malloc().
         stack.callback(os.close, descriptor)
         os.ftruncate(descriptor, TOTALS.size + SITES_MAX * SITE.size)
         self.counts = mmap.mmap(descriptor, 0)
