@@ -125,6 +125,7 @@ static enum kv_err add(struct kv_batch *batch, bool read, bool once, const struc
     batch->items = items;
     struct kv_item *item = &batch->items[batch->count++];
     uint8_t *at = batch->out.data + batch->out.size;
+    /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): a list with a capacity is allocated. */
     *item = (struct kv_item){
         .begin = batch->out.size, .read = read, .wait_ms = kv_lock_wait_ms(args, count)};
     at += put_head(at, '*', count + (once ? 3 : 0));

@@ -17,6 +17,7 @@ static bool set_bytes(const struct kv_cursor *cursor, struct kv_buffer *buffer, 
 {
     buffer->size = 0;
     if (!kv_buffer_reserve(cursor->allocator, buffer, size + 1)) return false;
+    /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): a buffer with a capacity is allocated. */
     if (data != NULL && size > 0) memcpy(buffer->data, data, size);
     buffer->size = size;
     return true;

@@ -13,6 +13,7 @@
 #include "client/kv_broker.h"
 #include "client/kvctl/copy/aof.h"
 #include "client/kvctl/copy/ctl_import.h"
+#include "storage/base/check.h"
 
 #define BATCH_COMMANDS 1000u
 #define BATCH_SIZE (1u * MIB)
@@ -95,6 +96,7 @@ static void add(struct replayer *replayer, struct aof_reader *reader)
     }
     const uint32_t count = aof_translate(args, reader->parser.arg_count);
     if (count == 0) return;
+    CHECK(replayer->count < BATCH_COMMANDS);
     replayer->names[replayer->count++] = name;
     resp_put_command(&replayer->requests, args, count);
 }
@@ -113,7 +115,9 @@ static bool map(const char *path, struct slice *bytes)
         data = mmap(NULL, (size_t)status.st_size, PROT_READ, MAP_PRIVATE, file, 0);
         ok = data != MAP_FAILED;
     }
+    const int error = ok ? 0 : errno;
     (void)close(file);
+    errno = error;
     *bytes = ok && data != NULL ? slice_of(data, (uint64_t)status.st_size) : slice_text("");
     return ok;
 }

@@ -113,11 +113,10 @@ static char *read_all(FILE *file, size_t *size)
     size_t capacity = 64u * KIB;
     char *bytes = malloc(capacity);
     *size = 0;
-    while (bytes != NULL && *size <= VALUE_SIZE_MAX) {
-        const size_t got = fread(bytes + *size, 1, capacity - *size, file);
-        if (got == 0) return bytes;
-        *size += got;
-        if (*size < capacity) continue;
+    while (bytes != NULL) {
+        *size += fread(bytes + *size, 1, capacity - *size, file);
+        if (*size > VALUE_SIZE_MAX) break;
+        if (feof(file) || ferror(file)) return bytes;
         char *grown = realloc(bytes, capacity * 2);
         if (grown == NULL) break;
         bytes = grown;

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "node/metadata/bootstrap/identity.h"
+#include "storage/base/check.h"
 #include "storage/encrypted_disk.h"
 
 #define NAME_SIZE PATH_MAX
@@ -224,9 +225,11 @@ static enum err files_list(void *context, const char *name, struct buf *names)
     DIR *listing = NULL;
     const enum err opened = open_listing(folder_of(context), name[0] != 0 ? name : ".", &listing);
     if (listing == NULL) return opened;
+    const int folder = dirfd(listing);
+    CHECK(folder >= 0);
     for (const struct dirent *entry = readdir(listing); entry != NULL; entry = readdir(listing)) {
         struct stat status;
-        if (fstatat(dirfd(listing), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) continue;
+        if (fstatat(folder, entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) continue;
         if (!S_ISREG(status.st_mode)) continue;
         buf_append(&found, entry->d_name, strlen(entry->d_name) + 1);
         count++;
@@ -263,6 +266,7 @@ static enum err run_trim(void *context, const struct disk_op *op)
     struct stat status;
     disk_file file = op->file;
     if (file < 0 && files_open(context, op->name, true, &file) != OK) return ERR_NOT_FOUND;
+    CHECK(file >= 0);
     bool ok = fstat(file, &status) == 0;
     if (ok && (uint64_t)status.st_size > op->size)
         ok = ftruncate(file, (off_t)op->size) == 0 && (skips_fsync(context) || fsync(file) == 0);

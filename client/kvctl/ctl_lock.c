@@ -145,8 +145,10 @@ static bool attend(struct held *held)
 
 static enum ctl_exit exit_of(const struct held *held)
 {
-    if (WIFEXITED(held->status)) return (enum ctl_exit)WEXITSTATUS(held->status);
-    return (enum ctl_exit)(128 + WTERMSIG(held->status));
+    const int code = WIFEXITED(held->status) ? WEXITSTATUS(held->status)
+                                             : 128 + WTERMSIG(held->status);
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): kvctl exits with the command's code. */
+    return (enum ctl_exit)code;
 }
 
 /* The command ended by itself, without the lock. Its own failure takes precedence as the exit code. */

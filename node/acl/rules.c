@@ -147,6 +147,7 @@ static const char *add_pattern(struct buf *rules, struct slice rule)
         remove_rule(rules, word);
         break;
     }
+    CHECK(pattern.grants <= USER_BOTH);
     if (is_star && pattern.grants == USER_BOTH) rules->size = 0;
     add_rule(rules, is_channel ? "&" : signs[pattern.grants], pattern.text);
     return NULL;

@@ -108,7 +108,9 @@ static uint64_t find_entry(const struct buf *values, const char *name)
 const char *redis_parameters_recall(const struct buf *values, const char *name)
 {
     const uint64_t at = find_entry(values, name);
-    return at < values->size ? (const char *)values->data + at + strlen(name) + 1 : NULL;
+    if (at >= values->size) return NULL;
+    CHECK(values->data != NULL);
+    return (const char *)values->data + at + strlen(name) + 1;
 }
 
 void redis_parameters_report(struct buf *values, const char *name, const char *value)

@@ -146,6 +146,7 @@ COLD void distributed_wait(struct eval *eval, bool is_in_doubt)
 
 static uint64_t priority_at(struct list *node)
 {
+    /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): the node is a field of the session. */
     return LIST_ITEM(node, struct session, ready)->head.task.restart->priority;
 }
 

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "storage/base/check.h"
+
 #define FACTOR 4u
 #define DELAY_US_MIN 5000u
 #define READ_US_MIN 10000u
@@ -194,6 +196,7 @@ static struct health_verdict judge_disk(const struct health_evidence *evidence, 
 /* The main thread takes the samples, so they include its work. A slow disk is a cause of its own. */
 static struct health_verdict judge_threads(const struct health_evidence *evidence)
 {
+    CHECK(evidence->count > 0);
     uint64_t others_us[PEERS_MAX];
     for (uint32_t i = 1; i < evidence->count; i++)
         others_us[i - 1] = evidence->reports[i]->threads.peak_us;

@@ -9,6 +9,7 @@
 #include "node/replication/peering.h"
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
+#include "storage/base/check.h"
 
 #define INTERVAL_MS 1000u
 #define REFUSED_TEXT ": connection refused" /* as the host reports ECONNREFUSED */
@@ -192,6 +193,7 @@ static void set_state(struct core *core, enum outage_state state)
 {
     struct outage *outage = core->outage;
     if (outage->is_logged && state < outage->state) log_recovery(core);
+    CHECK(outage->state <= OUTAGE_LEADER);
     outage->ended_ms[outage->state] = core->now_ms;
     if (core->now_ms - outage->ended_ms[state] >= BACKOFF_RESET_MS)
         outage->paces[state] = (struct log_backoff){0};

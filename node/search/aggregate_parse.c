@@ -1,6 +1,7 @@
 /* aggregate_parse.c - see aggregate.h. */
 #include "node/search/aggregate_inner.h"
 #include "node/search/words.h"
+#include "storage/base/check.h"
 
 static const char *const function_names[REDUCER_FUNCTIONS] = {"count",
                                                               "min",
@@ -86,6 +87,7 @@ static bool parse_load(struct aggregate *aggregate, struct arguments *arguments)
         if (arguments_take(&list, "AS") && !arguments_text(&list, "AS", &name)) return false;
         const uint32_t count = aggregate->property_count;
         if (!aggregate_use(aggregate, name, &slot, list.error)) return false;
+        CHECK(slot < AGGREGATE_PROPERTIES_MAX);
         struct aggregate_property *property = &aggregate->properties[slot];
         /* All inputs are loaded before the first step, so a name cannot change its meaning. */
         if (slot < count &&

@@ -394,6 +394,7 @@ static bool free_some(struct indexer_sample *sample, struct search_index *index,
 {
     if (!search_index_free_some(index, count)) return false;
     jobs_discard_keydir(&sample->reader.core->shard->jobs, index->terms);
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): version 0 means that there is no schema. */
     *index = (struct search_index){0};
     return true;
 }

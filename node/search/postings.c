@@ -170,6 +170,7 @@ bool postings_put(struct postings *postings, uint32_t slot, uint32_t frequency, 
         resize(list, grown_capacity(list->count, postings->count), size);
     struct posting *items = items_of(list);
     if (at < list->count) memmove(items + at + 1, items + at, (list->count - at) * sizeof *items);
+    /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): a list of capacity 1 was empty. */
     items[at] = posting;
     list->count++;
     postings->count += postings->is_split;

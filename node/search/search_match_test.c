@@ -206,6 +206,7 @@ static void scan_field(struct search_match *match, struct text *text)
         uint16_t places[CHUNK_COUNT];
         const uint32_t place_count = has_few ? find_few(tester, ids, end, places)
                                              : find_hashed(tester, ids, 0, end, places);
+        /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): the first place_count are set. */
         for (uint32_t i = 0; i < place_count; i++) visit(match, text, first + places[i]);
         charge(match, 1 + end / (has_few ? 8 : 2));
     }

@@ -628,6 +628,7 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
         list_remove(&session->ready);
         list_append(&served, &session->ready);
     }
+    /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): the node is a field of the session. */
     LIST_EACH(struct session, proxy, &served, ready) {
         list_remove(&proxy->ready);
         list_append(&core->sessions->ready, &proxy->ready);

@@ -4,6 +4,7 @@
 #include "node/engine/jobs/job_snapshot.h"
 #include "node/engine/unlogged_time.h"
 #include "node/types/collection_inner.h"
+#include "storage/base/check.h"
 
 bool collection_expired_must_stay(const struct collection *hash)
 {
@@ -82,6 +83,7 @@ uint64_t collection_expired_stored_rank(struct collection *hash, uint64_t rank)
     uint64_t low = 0;
     uint64_t high = expired->stored.metadata.count - hash->metadata.count;
     if (expired->gaps == NULL) list_gaps(hash, high);
+    if (high > 0) CHECK(expired->gaps != NULL);
     while (low < high) {
         const uint64_t middle = low + (high - low) / 2;
         if (expired->gaps[middle] <= rank) {

@@ -1,5 +1,6 @@
 #include "node/types/consistency.h"
 
+#include "storage/base/check.h"
 #include "storage/format/block.h"
 #include "storage/format/keyed_block.h"
 
@@ -198,6 +199,7 @@ uint64_t consistency_count(const struct keydir *subkeys, enum key_type type,
     for (uint8_t at = keyed_block_first_section(type);
          has_blocks && keyed_block_is_type(type) && at <= section; at++)
         add_keyed_blocks(&counter, at);
+    CHECK(section <= ELEMENT_OWNED);
     counts->live_min = counts->live_max = (int64_t)counts->sections[section];
     if (counts->sections[ELEMENT_NOTES] > 0) count_notes(&counter);
     if (metadata->has_tombstones) subtract_tombstones(&counter, has_blocks);

@@ -103,6 +103,7 @@ static inline void node_add(const struct btree *tree, struct btree_node *node, u
     const size_t behind = node->count - at;
     memmove(node->head + at + 1, node->head + at, behind * sizeof node->head[0]);
     memmove(node->ref + at + 1, node->ref + at, behind * sizeof node->ref[0]);
+    /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): the two checks above bound the index. */
     node->ref[at] = ref;
     if (node->level > 0) {
         memmove(node->child + at + 1, node->child + at, behind * sizeof(struct btree_node *));

@@ -291,6 +291,7 @@ void keysort_merge_some(struct keysort_merge *merge, uint32_t *refs, uint64_t co
         refs[i] = *at;
         if (at + AHEAD < merge->end[least]) __builtin_prefetch(slab_at(merge->slab, at[AHEAD]));
         if (at + 1 < merge->end[least]) continue;
+        CHECK(merge->count > 0);
         merge->count--;
         merge->at[least] = merge->at[merge->count];
         merge->end[least] = merge->end[merge->count];

@@ -10,6 +10,7 @@
 
 #include "client/kvctl/backup/small_file.h"
 #include "client/kvctl/ctl.h"
+#include "storage/base/check.h"
 
 #define TEMPORARY_PREFIX ".flashkv-upload-" /* Not a valid object name, so never listed. */
 #define STALE_MS 600000
@@ -56,12 +57,14 @@ static void remove_stale_files(struct object_directory *directory)
     directory->cleanup_ms = ctl_now_ms() + STALE_MS;
     DIR *stream = opendir(directory->root);
     if (stream == NULL) return;
+    const int root = dirfd(stream);
+    CHECK(root >= 0);
     for (const struct dirent *entry; (entry = readdir(stream)) != NULL;) {
         struct stat status;
         if (strncmp(entry->d_name, TEMPORARY_PREFIX, strlen(TEMPORARY_PREFIX)) != 0) continue;
-        if (fstatat(dirfd(stream), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) continue;
+        if (fstatat(root, entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) continue;
         if (status.st_mtime > (ctl_wall_ms() - STALE_MS) / 1000) continue;
-        (void)unlinkat(dirfd(stream), entry->d_name, 0); /* The next cleanup tries again. */
+        (void)unlinkat(root, entry->d_name, 0); /* The next cleanup tries again. */
     }
     (void)closedir(stream);
 }
@@ -165,6 +168,7 @@ static int list_entry(struct listing *listing, int fd, const char *parent, const
     if (size >= sizeof info.name || !object_store_is_name(info.name)) return 0;
     if (strncmp(info.name, listing->prefix, size < prefix_size ? size : prefix_size) != 0) return 0;
     if (strncmp(info.name, listing->after, size) < 0) return 0;
+    CHECK(fd >= 0);
     if (fstatat(fd, entry, &status, 0) != 0) return errno == ENOENT ? 0 : errno;
     if (S_ISDIR(status.st_mode) && size + 1 < sizeof info.name) {
         info.name[size] = '/';

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "node/metadata/bootstrap/restore.h"
+#include "storage/base/check.h"
 
 #define STORE_PREFIX "kvctl-replay-"
 #define STORE_TEMPLATE STORE_PREFIX "XXXXXX"
@@ -67,13 +68,15 @@ static void remove_stale_stores(void)
 {
     DIR *root = opendir(temporary_root());
     if (root == NULL) return;
+    const int parent = dirfd(root);
+    CHECK(parent >= 0);
     for (const struct dirent *entry; (entry = readdir(root)) != NULL;) {
         if (strlen(entry->d_name) != strlen(STORE_TEMPLATE) ||
             strncmp(entry->d_name, STORE_PREFIX, strlen(STORE_PREFIX)) != 0)
             continue;
-        const int directory = lock_store(dirfd(root), entry->d_name);
+        const int directory = lock_store(parent, entry->d_name);
         if (directory < 0) continue;
-        remove_store(dirfd(root), entry->d_name, directory);
+        remove_store(parent, entry->d_name, directory);
         (void)close(directory);
     }
     (void)closedir(root);

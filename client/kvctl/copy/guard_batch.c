@@ -112,6 +112,7 @@ uint64_t guard_origin(const struct guard *guard, uint64_t space)
 struct guard_write *guard_find_write(const struct hashtable *last, struct fingerprint_id id)
 {
     HASHTABLE_EACH(struct guard_write, write, last, id.hash, node) {
+        /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): the node is a field of the write. */
         if (write->id.space == id.space) return write;
     }
     return NULL;

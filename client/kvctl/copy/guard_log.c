@@ -250,10 +250,8 @@ void guard_log_advance(struct guard *guard)
     if (log->is_dropped) reset(log);
     if (!guard->persists || log->is_dropped) return;
     log->saved_count += log->queued.unsaved_count;
-    log->unsaved.size -= saved_size;
+    buf_shift(&log->unsaved, saved_size);
     log->lacks_buckets &= log->unsaved.size > 0;
-    if (saved_size > 0)
-        memmove(log->unsaved.data, log->unsaved.data + saved_size, log->unsaved.size);
     if (guard->target->has_flush) log->element_count = log->record_count = log->obsolete_count = 0;
     log->element_count += log->queued.element_count;
     log->record_count += log->queued.record_count;

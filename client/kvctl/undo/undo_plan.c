@@ -6,10 +6,13 @@
 #include "client/kvctl/undo/undo_find.h"
 #include "client/kvctl/undo/undo_log.h"
 #include "client/kvctl/undo/undo_nodes.h"
+#include "storage/base/check.h"
 
 static struct undo_key *key_of(const struct undo *undo, const struct keydir_entry *entry)
 {
-    return entry != NULL ? (struct undo_key *)(void *)undo->keys.data + entry->revision : NULL;
+    if (entry == NULL) return NULL;
+    CHECK(undo->keys.data != NULL);
+    return (struct undo_key *)(void *)undo->keys.data + entry->revision;
 }
 
 struct undo_key *undo_plan_find(const struct undo *undo, uint32_t database, struct slice key)

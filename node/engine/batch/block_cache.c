@@ -57,6 +57,7 @@ const struct block_cache_slot *block_cache_guess(const struct block_cache *cache
 static void evict_oldest(struct block_cache *cache)
 {
     struct block_cache_slot *slot = first_of(&cache->used);
+    /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): the list is not empty, so this is not its head. */
     if (slot->revision != 0) hashtable_remove(&cache->by_revision, &slot->link);
     cache->size -= slot->block.bytes.size;
     block_close(&slot->block);

@@ -5,6 +5,7 @@
 #include "node/engine/gc/use_counts.h"
 #include "node/engine/slots/ownership_filter.h"
 #include "node/runtime/context.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define SLICE_UNITS 1024
@@ -196,6 +197,7 @@ static void end_pass(struct shard *shard, struct packer *packer)
     /* The block writer is making room. */
     if (packer_is_packing_all(shard) && shard->block_writer.has_moved_backlog) return;
     if (packer->is_urgent) {
+        CHECK(pass->scope < PACKABLE_SCOPES);
         for (uint32_t i = 0; i <= pass->scope; i++)
             packer->covered_indexes[i] = packer->urgent_index;
         packable_end_pass(shard);

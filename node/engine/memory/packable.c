@@ -3,6 +3,7 @@
 #include "node/engine/cluster_version.h"
 #include "node/engine/shard.h"
 #include "node/runtime/context.h"
+#include "storage/base/check.h"
 #include "storage/format/keyed_block.h"
 
 /* Of a block: about what a cloud volume transfers in the time of one operation. */
@@ -242,6 +243,7 @@ void packable_end_pass(struct shard *shard)
 
     /* What was written during the pass still counts as packable. */
     const uint64_t left_count = pass.subkey_count - smaller(pass.freed_count, pass.subkey_count);
+    CHECK(pass.scope < PACKABLE_SCOPES);
     for (uint32_t i = 0; i <= pass.scope; i++)
         packable->baselines[i] = smaller(left_count, packable->subkey_count);
     packable->progress_ms = 0;

@@ -9,6 +9,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/logger.h"
 #include "raft/replica.h"
+#include "storage/base/check.h"
 
 #define ASK_SIZE 24u
 #define TELL_SIZE 32u
@@ -243,6 +244,7 @@ static NOINLINE void judge(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct audit_round *round = &audit->round;
+    CHECK(round->count > 0);
     const struct audit_answer *own = &round->answers[round->count - 1];
     round->is_running = false;
     if (round->is_full) audit->kept_ms = now_ms + KEEP_MS;

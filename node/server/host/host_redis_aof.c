@@ -14,6 +14,7 @@
 
 #include "node/server/host/host_redis_data.h"
 #include "node/server/host/host_tree.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 
 #define MANIFEST ".manifest"
@@ -128,11 +129,13 @@ static bool is_written_by(const char *pid, const struct stat *file)
     (void)snprintf(path, sizeof path, "/proc/%.20s/fd", pid);
     DIR *dir = opendir(path);
     if (dir == NULL) return false;
+    const int parent = dirfd(dir);
+    CHECK(parent >= 0);
     for (const struct dirent *entry; !is_found && (entry = readdir(dir)) != NULL;) {
         struct stat status;
-        is_found = fstatat(dirfd(dir), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+        is_found = fstatat(parent, entry->d_name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
                    (status.st_mode & S_IWUSR) != 0 &&
-                   fstatat(dirfd(dir), entry->d_name, &status, 0) == 0 &&
+                   fstatat(parent, entry->d_name, &status, 0) == 0 &&
                    status.st_dev == file->st_dev && status.st_ino == file->st_ino;
     }
     (void)closedir(dir);

@@ -78,7 +78,9 @@ static int lock_path(const char *path, int operation)
 {
     const int file = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
     if (file < 0 || flock(file, operation) == 0) return file;
+    const int error = errno;
     (void)close(file);
+    errno = error;
     return -1;
 }
 

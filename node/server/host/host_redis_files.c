@@ -12,6 +12,7 @@
 #include "node/server/host/host_redis_data.h"
 #include "node/server/host/host_redis_record.h"
 #include "node/server/host/host_tree.h"
+#include "storage/base/check.h"
 
 #define TEMPORARY_PREFIX "temp-flashkv-"
 #define STALE_SUFFIX ".stale"
@@ -207,10 +208,12 @@ static uint64_t last_write_ns(const char *data)
     (void)snprintf(path, sizeof path, "%s/shard-0000", data);
     DIR *dir = opendir(path);
     if (dir == NULL) return UINT64_MAX;
+    const int parent = dirfd(dir);
+    CHECK(parent >= 0);
     for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
         struct stat status;
         if (strstr(entry->d_name, ".log") == NULL ||
-            fstatat(dirfd(dir), entry->d_name, &status, 0) != 0)
+            fstatat(parent, entry->d_name, &status, 0) != 0)
             continue;
         const uint64_t ns = (uint64_t)status.st_mtim.tv_sec * 1000000000u +
                             (uint64_t)status.st_mtim.tv_nsec;

@@ -52,6 +52,12 @@ int host_socket_handle(const struct host_socket *socket)
     return uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0 ? file : -1;
 }
 
+static void shut_down_writes(const struct host_socket *socket)
+{
+    const int file = host_socket_handle(socket);
+    if (file >= 0) (void)shutdown(file, SHUT_WR); /* The next read reports a failure. */
+}
+
 static void on_write(uv_write_t *write, int status)
 {
     struct host_socket *socket = write->data;
@@ -65,7 +71,7 @@ static void on_write(uv_write_t *write, int status)
         if (host_socket_is_writing(socket)) return;
     }
     if (socket->is_finishing) {
-        (void)shutdown(host_socket_handle(socket), SHUT_WR);
+        shut_down_writes(socket);
     } else {
         socket->written(socket);
     }
@@ -116,6 +122,7 @@ static uint64_t send_bytes(struct host_socket *socket, const uint8_t *data, uint
                            uint64_t copy_max)
 {
     /* send() avoids the file permission checks that libuv's write() goes through. */
+    /* NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): a closed socket gives EBADF, an error like others. */
     const ssize_t taken = send(host_socket_handle(socket), data,
                                (size_t)(size < TRY_SIZE_MAX ? size : TRY_SIZE_MAX), MSG_NOSIGNAL);
     return host_socket_sent(socket, slice_of(data, size), taken < 0 ? -errno : taken, copy_max);
@@ -224,7 +231,7 @@ void host_socket_finish(struct host_socket *socket)
         host_tls_end(socket->tls, &wire);
         host_socket_send_records(socket, buf_slice(&wire));
     }
-    if (!host_socket_is_writing(socket)) (void)shutdown(host_socket_handle(socket), SHUT_WR);
+    if (!host_socket_is_writing(socket)) shut_down_writes(socket);
 }
 
 /* ---- remote address ------------------------------------------------------------------------------------- */

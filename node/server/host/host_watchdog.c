@@ -236,6 +236,7 @@ static bool sleeps_in_request(const struct watched *watched)
     (void)snprintf(path, sizeof path, "/proc/self/task/%d/stat", (int)watched->thread_id);
     const int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0) return false;
+    /* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): this file of /proc does not block. */
     const bool is_read = read(file, text, sizeof text - 1) > 0;
     (void)close(file);
     return is_read && strstr(text, ") S ") != NULL;

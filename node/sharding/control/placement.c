@@ -154,7 +154,9 @@ static void move_replica(struct placement_shard *shard, uint32_t from, uint32_t 
         shard->replicas[count++] = to;
     }
     shard->replica_count = count;
-    if (from != PLACEMENT_NONE && shard->leader == from) shard->leader = shard->replicas[count - 1];
+    if (from == PLACEMENT_NONE || shard->leader != from) return;
+    CHECK(count > 0);
+    shard->leader = shard->replicas[count - 1];
 }
 
 void placement_apply(struct placement *placement, const struct placement_step *step)

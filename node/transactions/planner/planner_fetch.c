@@ -5,6 +5,7 @@
 #include "node/commands/manual.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "node/transactions/twopc/operation_run.h"
+#include "storage/base/check.h"
 
 #define EXPORTS_AT_ONCE 256u
 /* A collection is copied if that takes about one slice of work. A larger one is worth two more round trips. */
@@ -167,6 +168,7 @@ static void store_result(struct planner *planner, struct location source)
         args[count++] = slice_text("0");
         args[count++] = slice_text("-1");
     } else if (command->plan == PLAN_SORT) {
+        CHECK(command->key_count_arg == 0);
         args[1] = source.key;
         args[2] = slice_text("by");
         args[count++] = slice_text("nosort");
