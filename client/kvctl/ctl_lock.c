@@ -155,7 +155,9 @@ static enum ctl_exit exit_of(const struct held *held)
 static enum ctl_exit complain_lost(const struct held *held)
 {
     const enum ctl_exit exit = exit_of(held);
-    return ctl_complain(held->ctl, exit == CTL_DONE ? CTL_REFUSED : exit, "lost",
+    enum ctl_exit own_exit = exit;
+    if (exit == CTL_DONE) own_exit = CTL_REFUSED;
+    return ctl_complain(held->ctl, own_exit, "lost",
                         "the lock was lost: it was no longer held when the command ended with exit "
                         "code %d, and another holder may have run at the same time",
                         (int)exit);
@@ -189,7 +191,8 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, bool agai
         if (result != CTL_DONE) return result;
         /* The lock was deleted since the last renewal, or expired while this process was suspended. */
         const bool is_lost = unlocked == KV_ERR_CONDITION || (unlocked != KV_OK && has_expired);
-        if (is_done) return is_lost ? complain_lost(&held) : exit_of(&held);
+        if (is_done && is_lost) return complain_lost(&held);
+        if (is_done) return exit_of(&held);
         (void)ctl_complain(ctl, CTL_REFUSED, "lost",
                            "the lock was lost, the command was terminated%s%s",
                            is_refused ? ": " : "", is_refused ? kv_message(ctl->kv) : "");

@@ -183,7 +183,8 @@ static enum err reopen(struct host_files *files, disk_file file)
     const int handle = open_evicting(files, name, flags, is_writable(flags));
     enum err err = handle >= 0 ? OK : err_of_errno(errno);
     mem_free(name);
-    if (handle >= 0 && fstat(handle, &status) != 0) err = ERR_IO;
+    if (err == OK) CHECK(handle >= 0);
+    if (err == OK && fstat(handle, &status) != 0) err = ERR_IO;
     (void)pthread_mutex_lock(&files->mutex);
     one = file_at(files, file);
     if (err == OK && (status.st_dev != one->device || status.st_ino != one->inode)) err = ERR_IO;
