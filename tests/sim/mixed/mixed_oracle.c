@@ -348,6 +348,38 @@ static uint64_t revealed_expiries(const struct oracle *oracle, const struct mixe
     return revealed;
 }
 
+/* A full disk delays the deletion of expired fields. Tries the read @op without each set of those that are due, and
+ * that the log deletes before another write uses their key. */
+static bool try_without_fields(struct oracle *oracle, struct mixed_op *op, uint64_t expired,
+                               uint64_t keys)
+{
+    enum { FIELDS_MAX = 8 };
+    const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
+    struct mixed_event fields[FIELDS_MAX];
+    uint32_t count = 0;
+    uint64_t written = 0;
+    for (uint64_t at = oracle->position; at < mixed_position(oracle->mixed); at++) {
+        const struct mixed_event *event = &events[at];
+        if (!event->is_inner) keys &= ~written;
+        if (keys == 0 || count == FIELDS_MAX) break;
+        if (event->kind == MIXED_WRITE) written |= event->op->keys;
+        if (event->kind != MIXED_FIELD_EXPIRY || (keys >> event->key & 1) == 0) continue;
+        fields[count] = *event;
+        fields[count++].time_ms = latest_ms(oracle, op);
+    }
+
+    for (uint32_t subset = 1; subset < 1u << count; subset++) {
+        struct mixed_event chosen[FIELDS_MAX];
+        struct mixed_comparison comparison = {.expiries = chosen, .expiries_end = chosen};
+        for (uint32_t i = 0, size = 0; i < count; i++) {
+            if ((subset >> i & 1) != 0) chosen[size++] = fields[i];
+            comparison.expiries_end = chosen + size;
+        }
+        if (try_without(oracle, op, expired, comparison)) return true;
+    }
+    return false;
+}
+
 static void try_read(struct oracle *oracle, struct mixed_op *op)
 {
     const struct resp_node *reply = parse(oracle, &op->reply);
@@ -371,6 +403,7 @@ static void try_read(struct oracle *oracle, struct mixed_op *op)
 
     const struct mixed_comparison lazy = with_expiries(oracle, oracle->position, false);
     if (op->part_count > 1 && lazy.expiries != NULL && try_without(oracle, op, gone, lazy)) return;
+    if (op->causes.has_full_disk && try_without_fields(oracle, op, gone, named)) return;
     const uint64_t due = mixed_compare_due_keys(oracle->mixed, named & ~gone, plain.latest_ms);
     for (uint64_t subset = -due & due; subset != 0; subset = (subset - due) & due)
         (void)try_without(oracle, op, gone | subset, plain);
