@@ -20,8 +20,8 @@ jobs:
         part: [format, tidy, lint, analyzer, build, unit, sim, seeds, mutants.core, mutants.shards,
                sanitize.unit, sanitize.cluster, sanitize.search, sanitize.server,
                tsan, arm64, fuzz, client, cluster.faults, cluster.tools,
-               cluster.operations, cluster.upgrades, cluster.redis, cluster.features, known-issues,
-               power, soak, compat.redis, compat.clients, compat.queues,
+               cluster.operations, cluster.upgrades, cluster.redis, cluster.copies, cluster.features,
+               known-issues, power, soak, compat.redis, compat.clients, compat.queues,
                compat.agents, compat.split.clients, compat.split.queues,
                deploy.local, deploy.packages, kubernetes.upgrades, kubernetes.disasters,
                jepsen, jepsen-unit, gray.plain, gray.shards, bench-smoke]

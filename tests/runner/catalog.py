@@ -32,6 +32,7 @@ PARTS = {
     "cluster.operations": "real processes: undo, resizing, standby and health while an application writes",
     "cluster.upgrades": "real processes: clusters and files of earlier releases",
     "cluster.redis": "real processes: redis-server mode, Redis' files, Bloom filters, the same replies on every shard",
+    "cluster.copies": "real processes: imports and exports under conflicts, kills and errors",
     "cluster.features": "real processes: all other programs of tests/cluster/",
     "known-issues": "each defect of docs/reference/known-issues.md still has its symptom",
     "power": "power loss under the store and real nodes, on ext4 and xfs",
@@ -62,6 +63,7 @@ PROGRAM_PARTS = {
     "cluster.tools": "cluster-(backup|restore|recovery_points|s3|import.*|export|standby|members.*|migration"
                      "|shard_.*|placement_rules|json_tools|string_tools|top|page|kvbench|advice|administration|securing)",
     "cluster.redis": "cluster-(redis_.*|sync|bloom|compact_encodings|same_answers|script_messages)",
+    "cluster.copies": "cluster-(copy_.*|stream_copy|mirror)",
     "cluster.features": "cluster-.*",
     "compat.redis": "compat-(.*like_redis|redis_tools|events|info)",
     "compat.queues": "compat-(bad_day.*|job_queues|cache_beside_queues|split_applications)",
