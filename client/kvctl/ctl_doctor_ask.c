@@ -305,15 +305,27 @@ static bool is_in_cluster(const struct ctl_doctor *doctor, const struct ctl_doct
     return probe->outcome == CTL_DOCTOR_ANSWERED && strcmp(probe->cluster, doctor->cluster) == 0;
 }
 
-/* The first node that answers determines the cluster. The node with the highest term determines the members. */
+static bool lists_member(const struct ctl_doctor_probe *probe, const char *name)
+{
+    for (uint32_t i = 0; i < probe->row_count; i++) {
+        if (strcmp(probe->rows[i].name, name) == 0) return true;
+    }
+    return false;
+}
+
+/* The first node that answers determines the cluster, as for other commands. The node with the highest term determines
+ * the members. Two clusters often have the default name, so one of the two nodes must also list the other. */
 static void list_members(struct ctl_doctor *doctor)
 {
+    const struct ctl_doctor_probe *first = NULL;
     const struct ctl_doctor_probe *best = NULL;
     for (uint32_t i = 0; i < doctor->probe_count; i++) {
         const struct ctl_doctor_probe *probe = &doctor->visits[i];
         if (probe->outcome != CTL_DOCTOR_ANSWERED || probe->row_count == 0) continue;
-        if (best == NULL) doctor->cluster = probe->cluster;
-        if (best == NULL || (is_in_cluster(doctor, probe) && probe->term > best->term))
+        if (first == NULL) first = best = probe;
+        doctor->cluster = first->cluster;
+        if (is_in_cluster(doctor, probe) && probe->term > best->term &&
+            (lists_member(first, probe->name) || lists_member(probe, first->name)))
             best = probe;
     }
     if (best == NULL) return;

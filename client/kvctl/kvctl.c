@@ -75,7 +75,7 @@ static const struct ctl_command commands[] = {
      0, 0, 0, ctl_txn, false},
     {"watch", NULL, "[PREFIX] [--from REV] [--prev] [--limit N]",
      "stream changes to the keys with a prefix; --from: start at a revision, 0 for the oldest "
-     "retained change; --prev: include the previous value",
+     "retained change of a database that is not split; --prev: include the previous value",
      0, 1, BIT(CTL_FROM) | BIT(CTL_PREV) | BIT(CTL_LIMIT), ctl_watch, false},
     {"lock", NULL, "NAME [--ttl TIME] [--wait TIME] -- COMMAND...",
      "run a command while holding and renewing a lock; the command is terminated if the lock is "

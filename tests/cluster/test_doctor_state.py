@@ -46,6 +46,18 @@ class Overrides(unittest.TestCase):
                 (row["member"], row["option"], row["value"]) for row in report(cluster)["overrides"] if row["scope"] == "node"])
 
 
+class TwoClusters(unittest.TestCase):
+    def test_the_first_node_decides_although_the_other_has_a_higher_term(self):
+        with Cluster(1, start=False) as single, Cluster(3) as cluster:
+            single.nodes[0].name = "single"
+            single.start()
+            for _ in range(2):
+                cluster.kvctl("leader", "transfer", next(node for node in cluster.nodes if node is not cluster.leader()).name)
+            self.assertGreater(cluster.leader().status()["term"], single.leader().status()["term"])
+            both = single.kvctl("doctor", nodes=[*single.nodes, *cluster.nodes], timeout=60).stdout
+            self.assertIn("leader single, 1 of 1 members answer", both)
+
+
 class Unknown(unittest.TestCase):
     def test_a_node_without_a_quorum_denies_nothing(self):
         with Cluster(3, node_options={"node2": {"zone": "b"}}) as cluster:

@@ -215,6 +215,7 @@ class Sources(UndoTest):
             for _ in range(150):
                 client.call("SET", "churn", os.urandom(50000))
             wait_until("the log has a gap", lambda: "is gone" in self.kvctl(cluster, "undo", "flush", "--dry-run"), 60)
+            self.assertIn("\n  and 995 more\n", self.kvctl(cluster, "undo", "flush", "--dry-run", "--keep-newer"))
             self.assertEqual(self.undo(cluster, "flush", "--keep-newer")["restored"], 999)
             self.assertEqual(client.call("GET", "order:1"), b"later")
 

@@ -66,11 +66,19 @@ static void print_key(const struct undo *undo, const struct undo_walk *walk, con
 
 static void print_sample(const struct undo *undo)
 {
-    uint32_t counts[UNDO_ACTIONS] = {[UNDO_LEAVES] = SAMPLE_COUNT};
+    uint64_t counts[UNDO_ACTIONS] = {[UNDO_LEAVES] = SAMPLE_COUNT};
     for (struct undo_walk walk = {0}; undo_plan_next(undo, &walk);) {
         const enum undo_action action = undo_conflicts_action(undo, &walk);
         if (counts[action]++ < SAMPLE_COUNT) print_key(undo, &walk, action_names[action]);
     }
+
+    uint64_t omitted_count = 0;
+    for (enum undo_action action = 0; action < UNDO_ACTIONS; action++) {
+        if (action != UNDO_LEAVES && counts[action] > SAMPLE_COUNT)
+            omitted_count += counts[action] - SAMPLE_COUNT;
+    }
+    if (omitted_count > 0 && !undo->import->ctl->json)
+        (void)printf("  and %" PRIu64 " more\n", omitted_count);
 }
 
 /* Prints at most @limit of the conflicts and the keys that they hold back. */
