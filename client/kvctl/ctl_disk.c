@@ -16,6 +16,7 @@
 #define ADDRESS_SIZE 264u
 #define POLL_MS 100
 #define SILENT_MS 60000  /* without any progress a compaction is given up on */
+#define FAILURES_MAX 5u  /* Of consecutive compaction jobs. The node retries once per second. */
 #define CHECK_MS 600000  /* the longest wait for a comparison without --timeout */
 #define REPLY_MIN_MS 500 /* for a poll near the deadline */
 #define NAMES_SIZE 512u
@@ -239,6 +240,7 @@ struct compacted {
     uint64_t freed; /* since the node was started */
     uint64_t kept;
     uint64_t written; /* likewise since its start, as of the last reply */
+    bool is_full;
 };
 
 /* Garbage in files that compaction leaves alone, since peers that lag may ask for their entries, and the values
@@ -254,6 +256,14 @@ static uint64_t kept_garbage(const struct kv_reply *disk)
     return kept;
 }
 
+static enum ctl_exit complain_failing(const struct ctl *ctl, const char *name, bool is_full)
+{
+    return ctl_complain(ctl, CTL_REFUSED, "failed", "%s: %s; compaction resumes automatically",
+                        name,
+                        is_full ? "its disk is too full to compact: free or add space"
+                                : "compaction keeps failing: check its disk and `kvctl doctor`");
+}
+
 /* Asks until the node is done. */
 static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *name,
                                     struct ctl_progress *progress, struct compacted *result)
@@ -261,6 +271,8 @@ static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *
     const struct kv_reply *disk = NULL;
     uint64_t moved_before = 0;
     uint64_t most = 0;
+    uint64_t job_count = UINT64_MAX;
+    uint64_t failed_before = 0; /* Before the last job that succeeded. */
     int64_t moved_ms = ctl_now_ms();
     for (;;) {
         const enum ctl_exit exit = ask(ctl, kv, name, "KV.DISK", NULL, &disk);
@@ -276,7 +288,18 @@ static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *
         result->written = ctl_field_number(disk, "total_written");
         result->freed = ctl_field_number(disk, "bytes_freed");
         result->kept = kept_garbage(disk);
+        result->is_full = ctl_field_number(disk, "nospace") != 0;
         if (ctl_field_number(disk, "forced") == 0) return CTL_DONE;
+
+        /* A job that fails has read something, which is no progress. */
+        const uint64_t failed_count = ctl_field_number(disk, "given_up");
+        if (ctl_field_number(disk, "jobs") != job_count) failed_before = failed_count;
+        job_count = ctl_field_number(disk, "jobs");
+        if (failed_count >= failed_before + FAILURES_MAX) {
+            ctl_progress_end(progress);
+            return complain_failing(ctl, name, result->is_full);
+        }
+
         const uint64_t garbage = ctl_field_number(disk, "garbage");
         if (garbage > most) most = garbage;
         ctl_progress_show(progress, most - garbage, most);
@@ -335,6 +358,10 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
         (void)printf("%s: %s reclaimed", name, ctl_size_text(freed, size));
         if (ends_grace)
             (void)fputs("; this ended flush-grace, so only retention can keep flushed data",
+                        stdout);
+        if (result.is_full && freed == 0)
+            (void)fputs("; its disk is still full, and if it lags, it needs more space to apply "
+                        "deletes",
                         stdout);
         if (result.kept > 0) {
             (void)printf("; %s of garbage stays in the newest files: the option retention keeps "

@@ -136,8 +136,8 @@ static void check_corruption(struct core *core)
                        rejoin_is_cause(&quarantine->fault)
                            ? "Stop the copy, and keep the other members running; the quarantine "
                              "ends automatically."
-                           : "Keep the other members running; the quarantine ends "
-                             "automatically. Then check the disk (`dmesg`, `smartctl`).",
+                           : "Keep the other members running, with free disk space; the quarantine "
+                             "ends automatically. Then check the disk (`dmesg`, `smartctl`).",
                        "The member has lost data (%s: %s) and is resyncing from the others; it has "
                        "reached index %" PRIu64 ". It does not vote until it has caught up.",
                        quarantine->fault.file, quarantine->fault.what,

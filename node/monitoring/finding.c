@@ -84,7 +84,8 @@ const char finding_advice_disk_full[] =
     "Free up space on the file system or enlarge it. Do not restart the node first: it would wait "
     "for space and not respond. Do not delete files in the data directory. `kvctl disk` shows "
     "reclaimable space. The most recent log, including deleted data, is kept up to the retention "
-    "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
+    "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`. A follower "
+    "that has fallen behind cannot apply deletes: give it space, or replace it.";
 const char finding_advice_held[] =
     "A member is not admitted at an unlisted address. Start any members that are down. If it has "
     "moved, run `kvctl member address`.";

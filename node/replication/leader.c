@@ -63,7 +63,7 @@ static bool serves(const struct core *core, bool needs_leader, char *reason)
     } else if (core->stage != CORE_RUNNING) {
         text = core->is_leaving ? "leaving the cluster" : "stopping";
     } else if (resync_is_receiving(shard->replica)) {
-        text = "the replica is catching up";
+        text = store_nospace(shard->store) ? "nospace" : "the replica is catching up";
     } else if (shard->stalled_ms > 0 && replica_role(shard->replica) == REPLICA_LEADER) {
         text = "the disk hangs";
     } else if (!shard_ready(shard)) {

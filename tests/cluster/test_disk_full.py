@@ -214,6 +214,35 @@ class ThreeNodes(unittest.TestCase):
             data.verify(node, "late", 100, 4000)
 
 
+class FullFollower(unittest.TestCase):
+    def test_f11_compact_names_a_follower_that_has_no_space_to_compact(self):
+        with Mount(harness.work_directory("-mount"), "tmpfs", 40 << 20) as mount, Cluster(
+                data_root=[harness.work_directory("-1"), harness.work_directory("-2"), mount.path], **SMALL) as cluster:
+            leader, _, follower = cluster.nodes
+            wait_until("node1 leads", lambda: cluster.kvctl("leader", "transfer", leader.name).returncode == 0, 30)
+            follower.call("CONFIG", "SET", "compaction-rate", 0)
+            with leader.client(30) as client:
+                for number in range(300):
+                    client.call("SET", f"key{number}", os.urandom(16_000))
+                client.call("DEL", *(f"key{number}" for number in range(300) if number % 4 != 0))
+                cluster.wait_converged()
+
+                def has_fallen_behind():
+                    mount.balloon(0)
+                    client.call("SET", f"filler{next(_filler)}", os.urandom(16_000))
+                    return leader.status()["applied"] > follower.status()["applied"] + 100
+                wait_until("the follower has used up its reserve", has_fallen_behind, 60, 0)
+
+            self.assertEqual("nospace", follower.status()["health"])
+            done = cluster.kvctl("compact", follower.name, timeout=50)
+            self.assertEqual(1, done.returncode, done.stdout)
+            self.assertIn(f"{follower.name}: its disk is too full to compact", done.stderr)
+
+            mount.burst()
+            cluster.wait_converged()
+            self.assertEqual(0, cluster.kvctl("compact", follower.name, timeout=60).returncode)
+
+
 class Damaged(unittest.TestCase):
     def test_f11_a_start_that_finds_damage_waits_for_space(self):
         """What jepsen/run found with bit-flip and disk-full at one node. On tmpfs, which can be full to the last block."""

@@ -41,11 +41,10 @@ enum err loss_load(struct shard *shard, char *message)
     announce(shard);
     if (err == OK && loss_quarantined(shard)) {
         const struct damage_fault *fault = &loss->quarantine.fault;
-        logger_write(
-            shard->core, CONFIG_WARN, "quarantine",
-            "QUARANTINE continues: %s: offset %" PRIu64
-            ": %s; this node neither votes nor serves until it has resynced from other members",
-            fault->file, fault->offset, fault->what);
+        logger_write(shard->core, CONFIG_WARN, "quarantine",
+                     "QUARANTINE continues: %s: offset %" PRIu64
+                     ": %s; this node does not vote until it has resynced from other members",
+                     fault->file, fault->offset, fault->what);
     }
     return err;
 }
@@ -131,7 +130,7 @@ static enum err persist(struct shard *shard)
     if (err != OK) return err;
     logger_write(shard->core, CONFIG_ERROR, "quarantine",
                  "QUARANTINE: %s: offset %" PRIu64
-                 ": %s; this node neither votes nor serves until it has resynced from other "
+                 ": %s; this node does not vote until it has resynced from other "
                  "members; its files are set aside in " FOLDER "/aside-%u",
                  fault->file, fault->offset, fault->what, loss->quarantine.aside);
     return OK;

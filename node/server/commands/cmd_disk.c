@@ -63,7 +63,7 @@ void cmd_kv_disk(struct eval *eval)
     char amplification[24];
     (void)snprintf(amplification, sizeof amplification, "%" PRIu64 ".%02u", hundredths / 100,
                    (unsigned)(hundredths % 100));
-    resp_put_map(eval->out, 19, eval->protocol);
+    resp_put_map(eval->out, 21, eval->protocol);
     eval_field(eval, "node", core->identity->name);
     eval_field_int(eval, "disk_bytes", store_stats(store).disk_size);
     eval_field_int(eval, "free_bytes", available);
@@ -89,6 +89,8 @@ void cmd_kv_disk(struct eval *eval)
     eval_field_int(eval, "history", compaction.history);
     eval_field_int(eval, "packing", packer_forced_progress(eval->shard));
     eval_field_int(eval, "resync_held", store_resync_held_size(store));
+    eval_field_int(eval, "given_up", compaction.given_up);
+    eval_field_int(eval, "nospace", store_nospace(store));
 }
 
 void cmd_kv_compact(struct eval *eval)
