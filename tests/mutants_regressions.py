@@ -617,4 +617,11 @@ MUTANTS = [
         "return peers_voters(shard->peers) == 0 ||",
         ["scenarios member.the_learner_of_a_single_voter"],
     ),
+    (
+        "search: a transaction releases its locks before another shard has granted one",
+        "node/transactions/planner/planner_read.c",
+        "    planner_settle(planner);\n",
+        "",
+        ["scenarios slow_searches.a_transaction_opens_its_snapshot_after"],
+    ),
 ]

@@ -491,6 +491,24 @@ TEST(slow_searches, a_postponed_search_keeps_its_database_and_its_place_in_the_r
     scenario_end(sim);
 }
 
+/* A snapshot from before that lock could miss a write that precedes the value of the key. */
+TEST(slow_searches, a_transaction_opens_its_snapshot_after_it_has_its_keys_in_other_shards)
+{
+    struct sim *sim = begin_with_documents(14, WHOLE);
+    struct sim_session *searcher = connect_to(sim, 0, WHOLE);
+    struct sim_session *writer = connect_to(sim, 0, WHOLE);
+    for (uint32_t i = 0; i < sim->node_count; i++)
+        sim_freeze(sim, sim_core(sim, PARTICIPANT, i)->id, 150);
+    send_transaction(
+        searcher, "HGET d1 n\r\nFT.SEARCH i * LIMIT 0 0\r\nSELECT 0\r\nEXISTS {p}none\r\nSELECT 1",
+        5);
+    run_for(sim, 40);
+    EXPECT_TEXT(call(writer, "DEL d2"), ":1\r\n");
+    EXPECT_EQ(searcher->in.size, 0);
+    EXPECT_TEXT(await_reply(searcher), "*5\r\n" ONE(1) "*1\r\n:599\r\n" OK_REPLY ":0\r\n" OK_REPLY);
+    scenario_end(sim);
+}
+
 TEST(slow_searches, a_transaction_keeps_no_key_while_it_waits_for_a_build)
 {
     struct sim *sim = begin_with_documents(13, SPLIT);

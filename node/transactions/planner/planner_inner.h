@@ -97,6 +97,7 @@ void planner_check_copy_size(struct planner *planner, uint64_t size);
 void planner_defer(struct planner *planner, uint64_t shard);
 /* Receives the results of those parts. */
 void planner_settle(struct planner *planner);
+bool planner_is_settled(const struct planner *planner);
 
 /* ---- planner_read.c -------------------------------------------------------------------------- */
 

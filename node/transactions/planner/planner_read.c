@@ -7,6 +7,7 @@
 #include "node/runtime/sharding.h"
 #include "node/transactions/planner/planner_inner.h"
 #include "raft/peer.h"
+#include "storage/base/check.h"
 
 #define ATTEMPTS_MAX 6u
 #define LONG_WAITS_MAX 2u
@@ -50,6 +51,14 @@ static bool receive_integers(struct planner *planner)
     return has_all;
 }
 
+/* Two-phase locking: a read releases no lock until its earlier parts have theirs in all shards, and the earlier
+ * commands of its connection are committed. */
+static void end_growing_phase(struct planner *planner)
+{
+    planner_settle(planner);
+    coordinator_await_earlier_commands(&planner->coordinator);
+}
+
 /* False if some shard keeps its locks. */
 static bool replace_locks(struct planner *planner)
 {
@@ -59,6 +68,7 @@ static bool replace_locks(struct planner *planner)
                                         .number = is_search ? OPERATION_CONFIRM_SEARCH
                                                             : OPERATION_CONFIRM_LOCKS};
     struct head_restart *restart = planner->job->session->head.task.restart;
+    CHECK(planner_is_settled(planner));
     restart->snapshot_count += restart->read.is_admitted;
     TWOPC_EACH(shard, planner->shards) planner_send(planner, shard, operation);
     return receive_integers(planner);
@@ -119,7 +129,7 @@ void planner_open_snapshots(struct planner *planner)
         return;
     }
 
-    coordinator_await_earlier_commands(&planner->coordinator);
+    end_growing_phase(planner);
     if (ticket->has_many_keys && may_lock_database(planner)) {
         open_under_database_lock(planner);
     } else {
@@ -153,6 +163,7 @@ void planner_lock_for_search(struct planner *planner)
         return;
     }
 
+    end_growing_phase(planner);
     /* Writers may be waiting for the keys of an earlier command. */
     if (eval_job_of(planner->part)->part_number == 0) await_next_lock(job);
     planner->locks_for_read = true;

@@ -73,6 +73,11 @@ static struct deferred *deferred_at(const struct planner *planner, uint64_t at)
     return (struct deferred *)(void *)planner->deferred.data + at;
 }
 
+bool planner_is_settled(const struct planner *planner)
+{
+    return planner->settled_count == deferred_count(planner);
+}
+
 void planner_settle(struct planner *planner)
 {
     struct eval *exec = &planner->coordinator.write_set->whole;
