@@ -68,5 +68,7 @@ class Hosts(unittest.TestCase):
 
 
 if __name__ == "__main__":
+    if shutil.which("go") and not network.is_entered():  # The private network reaches no module proxy.
+        subprocess.run(["go", "mod", "download"], cwd=f"{harness.TOP}/jepsen", timeout=600, check=True)
     network.enter()
     harness.main()

@@ -179,7 +179,14 @@ class Mirrors(unittest.TestCase):
             harness.wait_until("all members are known", lambda: client.call("SET", "~mark", 0))
             mirror = Mirror(client)
             feed.call("KV.WATCH", "PREFIX", "", "PREV")
-            for _ in range(300 if harness.LONG else 15):
+
+            def is_covered():
+                return ({b"whole", b"changes", b"untold"} == {extent for _, extent in mirror.extents} and
+                        sum(extent == b"changes" for _, extent in mirror.extents) == 5)
+
+            for number in range(300):
+                if number >= 15 and is_covered() and not harness.LONG:
+                    break
                 self.write(client, rng)
                 rows = rows_to_mark(feed)
                 for row in rows:
@@ -190,8 +197,7 @@ class Mirrors(unittest.TestCase):
                 with self.connect(other) as resumed:
                     resumed.call("KV.WATCH", "PREFIX", "", "PREV", "FROM", rows[at][3] - 1)
                     self.assertTrue(rows[at:] == rows_to_mark(resumed), SEED)
-            self.assertEqual({b"whole", b"changes", b"untold"}, {extent for _, extent in mirror.extents})
-            self.assertEqual(5, sum(extent == b"changes" for _, extent in mirror.extents))
+            self.assertTrue(is_covered(), mirror.extents)
 
     def test_copy_is_exact_with_large_transactions(self):
         rng = random.Random(SEED)
