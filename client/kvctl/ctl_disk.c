@@ -359,11 +359,9 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
         if (ends_grace)
             (void)fputs("; this ended flush-grace, so only retention can keep flushed data",
                         stdout);
-        if (result.is_full && freed == 0)
-            (void)fputs("; its disk is still full, and if it lags, it needs more space to apply "
-                        "deletes",
-                        stdout);
-        if (result.kept > 0) {
+        const bool is_stuck = result.is_full && freed == 0;
+        if (is_stuck) (void)fputs("; its disk is still full: free or add space", stdout);
+        if (result.kept > 0 && !is_stuck) {
             (void)printf("; %s of garbage stays in the newest files: the option retention keeps "
                          "them and the values that they replaced for lagging nodes and change "
                          "feeds; lower it to reclaim them",

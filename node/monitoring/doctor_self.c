@@ -49,7 +49,7 @@ static void check_disk_space(struct core *core)
             "The disk is full; the data takes %s. %s", data_text,
             shard_ready(core->shard) && replica_nospace(core->shard->replica)
                 ? "This member is the leader and rejects writes other than deletes with NOSPACE."
-                : "This member is falling behind. If the disks of a quorum are full, writes are "
+                : "This member may fall behind. If the disks of a quorum are full, writes are "
                   "rejected.");
         return;
     }

@@ -85,7 +85,7 @@ const char finding_advice_disk_full[] =
     "for space and not respond. Do not delete files in the data directory. `kvctl disk` shows "
     "reclaimable space. The most recent log, including deleted data, is kept up to the retention "
     "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`. A follower "
-    "that has fallen behind cannot apply deletes: give it space, or replace it.";
+    "that has fallen behind cannot apply deletes: it needs space.";
 const char finding_advice_held[] =
     "A member is not admitted at an unlisted address. Start any members that are down. If it has "
     "moved, run `kvctl member address`.";
