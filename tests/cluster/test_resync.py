@@ -15,6 +15,11 @@ PATIENCE = 60
 OPTIONS = {"segment_size": "1mb", "retention": "1mb", "memory_limit": "256mb"}
 
 
+def setUpModule():
+    if harness.sanitizer_flags():  # Its memory counts too, including up to 256 MiB that have been freed.
+        OPTIONS["memory_limit"] = "640mb"
+
+
 def counter(node, name):
     return int(re.search(rf"\n{name}:(\d+)", node.call("INFO", "everything", timeout=PATIENCE).decode())[1])
 
