@@ -285,6 +285,11 @@ def sanitizer_flags():
     return [f"-fsanitize={name}" for sign, name in signs if sign in content]
 
 
+def small_asan_options(quarantine_mib):
+    """For tests near memory-limit, which also counts ASan's quarantine of freed memory, and its fake stacks."""
+    return f"exitcode=99:verify_asan_link_order=0:quarantine_size_mb={quarantine_mib}:detect_stack_use_after_return=0"
+
+
 def clean_environment(more=None):
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("KVNODE_", "KVCTL_"))}
     environment.setdefault("ASAN_OPTIONS", "abort_on_error=0:exitcode=99:verify_asan_link_order=0")

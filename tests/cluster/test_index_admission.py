@@ -25,6 +25,10 @@ ADD_TEXT_TO_COPY = "FT.ALTER copy SCHEMA ADD text TEXT".split()
 COUNT_NOTES = "FT.SEARCH notes @kind:{note} LIMIT 0 0".split()
 
 
+def setUpModule():
+    os.environ["ASAN_OPTIONS"] = harness.small_asan_options(8)
+
+
 def fill(client):
     """Writes 5 million words that all differ, which take far more than the memory limit in an index."""
     chooser = random.Random(1)

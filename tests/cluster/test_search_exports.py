@@ -26,7 +26,7 @@ def setUpModule():
     global LIMIT, SIZE
     if harness.sanitizer_flags():  # Its memory counts too.
         LIMIT, SIZE = 4 * LIMIT, 4 * SIZE
-        os.environ["ASAN_OPTIONS"] = "exitcode=99:verify_asan_link_order=0:quarantine_size_mb=32"
+        os.environ["ASAN_OPTIONS"] = harness.small_asan_options(32)
 
 
 def body(n, size=None):

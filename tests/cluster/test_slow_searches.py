@@ -87,7 +87,7 @@ class LittleMemory(unittest.TestCase):
         limit = "160mb"
         if harness.sanitizer_flags():  # Its memory counts too, including what has been freed.
             limit = "400mb"
-            self.enterContext(mock.patch.dict(os.environ, ASAN_OPTIONS="exitcode=99:verify_asan_link_order=0:quarantine_size_mb=8"))
+            self.enterContext(mock.patch.dict(os.environ, ASAN_OPTIONS=harness.small_asan_options(8)))
         node = self.enterContext(ShardedCluster(1, shards=2, split=[0], **{**OPTIONS, "memory_limit": limit})).nodes[0]
         clients, chooser = [self.enterContext(node.client(PATIENCE * 2)) for _ in range(8)], random.Random(1)
         clients[0].call(*"FT.CREATE i SCHEMA text TEXT".split())
