@@ -527,6 +527,13 @@ MUTANTS = [
         ["scenarios search.locks_between_distant_shards"],
     ),
     (
+        "cuts: every long round trip counts as a stall",
+        "node/transactions/planner/planner_keyspace.c",
+        "has_timed_out ? 2 * ROUND_MS_MAX : 0;",
+        "has_timed_out ? 1 : 0;",
+        ["scenarios search.a_cut_between_very_distant_shards"],
+    ),
+    (
         "search: the deadline of its locks ignores the round trip",
         "node/transactions/planner/planner_keyspace.c",
         " + 2 * planner->asked_ms",

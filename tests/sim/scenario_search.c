@@ -231,6 +231,18 @@ TEST(search, locks_between_distant_shards_succeed_at_the_first_attempt)
     scenario_end(sim);
 }
 
+TEST(search, a_cut_between_very_distant_shards_succeeds_at_the_second_attempt)
+{
+    struct sim *sim = begin_with_index(22);
+    struct sim_session *reader = scenario_connect(sim, 0);
+    run(reader, "KV.RANGE a z");
+    delay_links(sim, 70);
+    const uint64_t count = router_stats(sim)->restart_count;
+    run(reader, "KV.RANGE a z");
+    EXPECT_EQ(router_stats(sim)->restart_count, count + 1);
+    scenario_end(sim);
+}
+
 /* The last page has one row of each of two shards, which both have too many to send their fields at once. */
 static struct sim *begin_with_pages(uint64_t seed)
 {

@@ -351,7 +351,7 @@ TEST(mixed_exemption, a_search_times_out_only_late_and_with_the_shortest_slices)
     assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
 }
 
-TEST(mixed_exemption, a_search_times_out_on_paced_cuts_only_over_slow_links)
+TEST(mixed_exemption, a_search_times_out_on_cuts_only_with_tiny_snapshots_and_slow_links)
 {
     reset();
     struct config *config = &sim.nodes[0].config;
@@ -359,6 +359,7 @@ TEST(mixed_exemption, a_search_times_out_on_paced_cuts_only_over_slow_links)
     const struct slice error = slice_text("-ERR Timeout limit was reached");
     config->slice_units = MIXED_SLICE_UNITS_MIN + 1;
     config->search_timeout_ms = NOW_MS - SENT_MS;
+    config->snapshot_size_max = 1;
     op->causes.cut_ms = op->causes.paced_ms = SENT_MS;
     assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
     mixed.features.links = LINKS_DISTANT;
@@ -367,7 +368,7 @@ TEST(mixed_exemption, a_search_times_out_on_paced_cuts_only_over_slow_links)
     config->search_timeout_ms *= 2;
     assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
     config->search_timeout_ms /= 2;
-    op->causes.paced_ms--;
+    config->snapshot_size_max = 0;
     assert_false(IS_EXEMPT(ERROR, .op = op, .text = error));
 }
 

@@ -19,7 +19,7 @@
 #define ALL_DATABASES ((1u << SPACE_DATABASES) - 1)
 #define RESTORES_AT_ONCE 256u
 #define LONG_WAIT_DOUBLINGS_MAX 10u
-#define ROUND_MS_MAX 250u /* A longer round is a stall rather than latency. */
+#define ROUND_MS_MAX 250u /* Limits how long a stall can make the next cut block writes. */
 
 /* Every shard reports a flush or a SWAPDB with its own revision (node/commands/flushes.h). */
 static const char *reported_name(const struct planner *planner)
@@ -121,7 +121,11 @@ static uint64_t estimate_cut_ms(struct planner *planner)
                     coordinator_owners(&planner->coordinator, 1u << planner->part->selected));
     /* The check of a quorum would have taken another round trip. */
     const uint64_t round_ms = core->now_ms - begin_ms + 2 * planner->asked_ms;
-    return round_ms <= ROUND_MS_MAX ? 2 * round_ms : 0;
+    if (round_ms <= ROUND_MS_MAX) return 2 * round_ms;
+
+    /* One long round may be a stall. After a missed deadline, it is more likely to be latency. */
+    const bool has_timed_out = planner->job->session->head.task.restart->long_wait_count > 0;
+    return has_timed_out ? 2 * ROUND_MS_MAX : 0;
 }
 
 /* The coordinator allows one timeout for the locks and one for their release. It may stall itself, so the participants

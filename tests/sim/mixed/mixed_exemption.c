@@ -432,13 +432,10 @@ static bool has_outlasted_search_timeout(const struct mixed_anomaly *anomaly)
            has_form(anomaly->op, SEARCHES) && reaches_search_timeout(anomaly);
 }
 
-/* Over slow links, each attempt at a contended cut takes half a second, and is followed by the longest pause. */
-static bool times_out_on_slow_cuts(const struct mixed_anomaly *anomaly)
+/* Over slow links, each contended cut takes half a second, and is followed by the longest pause. */
+static bool times_out_with_tiny_snapshots(const struct mixed_anomaly *anomaly)
 {
-    const struct mixed_op *op = anomaly->op;
-    const bool is_paced = op->causes.cut_ms != 0 && op->causes.paced_ms >= op->causes.cut_ms &&
-                          searches_over_slow_links(anomaly->mixed, op);
-    return (is_paced || loses_tiny_snapshots(anomaly)) && reaches_search_timeout(anomaly);
+    return loses_tiny_snapshots(anomaly) && reaches_search_timeout(anomaly);
 }
 
 static bool grows_full_index(const struct mixed_anomaly *anomaly)
