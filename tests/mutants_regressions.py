@@ -606,7 +606,7 @@ MUTANTS = [
     (
         "ranges: a short reply is sent before it is complete",
         "node/commands/ranges/query.c",
-        "out->size - offset >= STREAM_SIZE_MIN;",
+        "out->size - offset >= OUTPUT_STREAM_SIZE_MIN;",
         "out->size - offset > 0;",
         ["test_query query.a_short_range"],
     ),
@@ -623,6 +623,13 @@ MUTANTS = [
         "return peers_voters(shard->peers) == 1 ||",
         "return peers_voters(shard->peers) == 0 ||",
         ["scenarios member.the_learner_of_a_single_voter"],
+    ),
+    (
+        "ranges: a restarted reply keeps its first rows",
+        "node/commands/ranges/query.c",
+        "    eval->out->size = reply_offset(query, session);\n",
+        "",
+        ["scenarios lagging_reads.a_range_that_loses_its_revision"],
     ),
     (
         "search: a transaction releases its locks before another shard has granted one",

@@ -26,6 +26,8 @@
 #include "storage/base/list.h"
 
 #define OUTPUT_PAUSE_SIZE (1u * MIB)
+/* A shorter reply is sent only when it is complete, so that its command can restart, or fail as a whole. */
+#define OUTPUT_STREAM_SIZE_MIN (64u * KIB)
 /* Less output never pauses a client. While it awaits a quorum, it is counted only by the next tick, because counting
  * each reply would slow down GET and SET. */
 #define OUTPUT_SMALL_SIZE (16u * KIB)

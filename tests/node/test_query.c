@@ -731,10 +731,14 @@ static const char *read_across_flush(struct fixture *fixture, const char *reques
 {
     struct fixture_client *reader = fixture_client(fixture, 3);
     fixture->disk.cold_percent = 100;
-    fixture->disk.read_delay = 1000000;
+    fixture->disk.read_delay = 10;
     fixture_put(fixture, 3, request);
-    fixture_run(fixture, 20);
-    EXPECT_TRUE(reader->session->head.query->has_header);
+    for (uint32_t ms = 0; ms == 0 || !reader->session->head.query->has_header; ms++) {
+        EXPECT_LT(ms, 10000);
+        fixture_run(fixture, 1);
+        EXPECT_TRUE(reader->session->head.query != NULL);
+    }
+    fixture->disk.read_delay = 1000000;
 
     EXPECT_TEXT(fixture_say(fixture, "FLUSHALL"), "+OK\r\n");
     EXPECT_TEXT(fixture_say(fixture, "SET new 1"), "+OK\r\n");
@@ -759,6 +763,26 @@ TEST(query, a_short_range_that_loses_its_revision_restarts)
     open_with_cold_rows(&fixture);
     const char *rows = "*1\r\n*3\r\n$3\r\nnew\r\n$1\r\n1\r\n";
     EXPECT_BYTES(read_across_flush(&fixture, "KV.RANGE 0 z\r\n"), rows, strlen(rows));
+    fixture_close(&fixture);
+}
+
+TEST(query, a_short_collection_that_loses_its_revision_restarts)
+{
+    struct fixture fixture;
+    struct prng prng = prng_seed(3);
+    fixture_open(&fixture);
+    for (uint32_t field = 0; field < 400; field++) {
+        struct buf line = {0};
+        buf_printf(&line, "HSET h %u ", field);
+        for (uint32_t i = 0; i < 100; i++) buf_u8(&line, (uint8_t)('a' + prng_below(&prng, 26)));
+        buf_text(&line, "\r\n");
+        EXPECT_TEXT(fixture_ask(&fixture, 0, line.data, line.size), ":1\r\n");
+        fixture_run(&fixture, 5);
+        buf_close(&line);
+    }
+    fixture_restart(&fixture);
+
+    EXPECT_TEXT(read_across_flush(&fixture, "KV.GET h\r\n"), "*-1\r\n");
     fixture_close(&fixture);
 }
 

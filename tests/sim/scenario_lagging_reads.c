@@ -1,5 +1,5 @@
 /* Reads of a follower's own replica go to the leader while that replica lags (readindex_defer_to_leader()). */
-#include "node/commands/ranges/query.h"
+#include "node/commands/ranges/query_inner.h"
 #include "node/replication/forwarding/proxy.h"
 #include "node/session/session.h"
 #include "node/session/sessions.h"
@@ -150,6 +150,44 @@ TEST(lagging_reads, a_large_value_keeps_its_place_in_the_reply)
         OK_REPLY);
     stall(sim, 0, node, "k");
     expect_same(lagging, current, "KV.RANGE a z");
+    end(sim);
+}
+
+/* Returns whether @core has put the value of @size_min bytes into a forwarded reply, and is not done. */
+static bool is_building_reply(const struct core *core, uint64_t size_min)
+{
+    const struct query *query = core->queries->large;
+    return query != NULL && query->done < query->count && query->unsent.size >= size_min;
+}
+
+TEST(lagging_reads, a_range_that_loses_its_revision_after_a_large_value_restarts)
+{
+    struct sim *sim = begin_with_large_range();
+    for (uint32_t i = 0; i < sim->node_count; i++) sim_crash(sim, i, false);
+    for (uint32_t i = 0; i < sim->node_count; i++) EXPECT_TRUE(sim_start(sim, i));
+    scenario_set(sim, NOBODY, "k", 1);
+    const uint32_t node = follower_of(sim, 0);
+    struct sim_node *leader = &sim->nodes[sim_leader(sim)];
+    struct sim_session *lagging = scenario_connect(sim, node);
+    struct sim_session *writer = scenario_connect(sim, leader->number);
+    for (uint32_t i = 0; i < sim->node_count; i++) sim->nodes[i].config.max_value_size = 8 * MIB;
+    EXPECT_TEXT(
+        scenario_call(writer, "EVAL \"return redis.call('set', 'b', ('x'):rep(4200000))\" 0"),
+        OK_REPLY);
+    stall(sim, 0, node, "k");
+
+    leader->disk.cold_percent = 100;
+    leader->disk.read_delay = SIM_MS;
+    sim_session_send(lagging, "KV.RANGE a z");
+    for (const uint64_t limit = sim->now + 10 * SIM_SECOND;
+         !is_building_reply(leader->core, 4 * MIB); sim_run_until(sim, sim->now + STEP_US))
+        EXPECT_LT(sim->now, limit);
+
+    /* The range pauses while another large reply is being built. */
+    leader->core->queries->large = &(struct query){0};
+    EXPECT_TEXT(scenario_call(writer, "FLUSHALL"), OK_REPLY);
+    leader->core->queries->large = NULL;
+    EXPECT_TEXT(receive(lagging), "*0\r\n");
     end(sim);
 }
 

@@ -11,6 +11,7 @@
 #include "node/runtime/context.h"
 #include "node/runtime/glob.h"
 #include "node/runtime/logger.h"
+#include "node/session/output_limit.h"
 #include "node/session/user.h"
 #include "node/types/collection.h"
 #include "storage/base/check.h"
@@ -20,8 +21,7 @@
 
 /* A query pauses at this much pending output, unless the client's allowance has grown. */
 #define OUT_PAUSE_SIZE (512u * KIB)
-#define STREAM_SIZE_MIN (64u * KIB) /* A shorter reply is sent only when it is complete. */
-#define LOOK_AHEAD_MAX 256u         /* values requested in one prefetch */
+#define LOOK_AHEAD_MAX 256u /* values requested in one prefetch */
 #define FORWARDED_SMALL_SIZE (256u * KIB)
 #define RESTARTS_MAX 5u
 
@@ -30,7 +30,7 @@ bool query_is_client_full(const struct session *session)
     /* A reply that is held back does not count as output between slices, so it must not wait for the client. */
     const struct query *query = session->head.query;
     if (query->has_header && !query->is_streaming && !session_is_proxy(session) &&
-        session_end(session) - query->reply_begin < STREAM_SIZE_MIN)
+        session_end(session) - query->reply_begin < OUTPUT_STREAM_SIZE_MIN)
         return false;
 
     const uint64_t room = session->unread.room;
@@ -708,7 +708,8 @@ static void add_slice(struct core *core, struct session *session, bool is_done)
     replies_add_part(core, session, is_last, tracking_is_listening(session));
 }
 
-/* Holds a short reply back until it is complete, so that the query can restart if it loses its revision. */
+/* Holds a short reply back until it is complete, so that the query can restart if it loses its revision. Only
+ * a query with a reader has rows, so STORE_PASTS_MAX bounds that memory. */
 static enum query_result run_local_slice(struct query *query, struct eval *eval, int64_t *budget)
 {
     struct buf *out = eval->out;
@@ -719,7 +720,7 @@ static enum query_result run_local_slice(struct query *query, struct eval *eval,
     const enum query_result result = run_slice(query, eval, budget);
     if (query->is_streaming || result == QUERY_DONE) return result;
     const uint64_t offset = reply_offset(query, eval->session);
-    query->is_streaming = out->size - offset >= STREAM_SIZE_MIN;
+    query->is_streaming = out->size - offset >= OUTPUT_STREAM_SIZE_MIN;
     if (!query->is_streaming && out->size > offset) {
         buf_append(&query->unsent, out->data + offset, out->size - offset);
         out->size = offset;

@@ -11,13 +11,12 @@
 #include "node/replication/forwarding/forward.h"
 #include "node/runtime/context.h"
 #include "node/runtime/sharding.h"
+#include "node/session/output_limit.h"
 #include "node/session/sessions.h"
 #include "node/transactions/twopc/twopc.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-/* A shorter reply is sent only when it is complete, so that the command can be retried. */
-#define PIECE_SIZE_MIN (64u * KIB)
 #define SNAPSHOT_MARGIN_MS 5000u /* The shard itself reports an outage after the option park. */
 #define INTEGER_TEXT "the database is split: pass a revision token instead of an integer"
 
@@ -277,7 +276,7 @@ NOINLINE void router_split_serve(struct router_client *client)
     struct router_split *split = client->split;
     enum split_step step = SPLIT_CONTINUES;
     while (step != SPLIT_DONE) {
-        if (split->reply.size >= PIECE_SIZE_MIN) flush(client, false);
+        if (split->reply.size >= OUTPUT_STREAM_SIZE_MIN) flush(client, false);
         if (router_is_stalled(client, client->session->unread.room)) return;
         step = advance(client);
         if (step == SPLIT_WAITS) return;

@@ -1,14 +1,12 @@
 /* router_upstream.c - the router's end of an upstream session. */
 #include "node/pubsub/tracking/tracking.h"
 #include "node/replication/bus/shard_status.h"
+#include "node/session/output_limit.h"
+#include "node/sharding/router/router_fence.h"
 #include "node/sharding/router/router_inner.h"
 #include "node/sharding/router/router_split.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
-#include "node/sharding/router/router_fence.h"
-
-/* A shorter reply is passed on only when it is complete, so that the connection survives a lost channel. */
-#define PIECE_SIZE_MIN (64u * KIB)
 
 NOINLINE struct router_upstream *router_upstream_open(struct router_client *client, uint64_t shard)
 {
@@ -229,7 +227,7 @@ enum router_input router_upstream_read(struct router_client *client,
         upstream->kind = status == RESP_OK ? 0 : kind;
         const bool is_ready = status == RESP_OK ||
                               (mode == READ_PIECES && !is_push &&
-                               upstream->collected.size + bytes->size >= PIECE_SIZE_MIN);
+                               upstream->collected.size + bytes->size >= OUTPUT_STREAM_SIZE_MIN);
         if (is_ready && upstream->collected.size == 0) {
             upstream->taken_size = bytes->size;
         } else {
