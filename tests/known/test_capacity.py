@@ -2,6 +2,8 @@
 """Known issues of memory and disk space: needless OOM and NOSPACE errors, and misleading figures."""
 
 import random
+import shutil
+from pathlib import Path
 
 from known import PATIENCE, Case, ask, expected_failure, harness
 
@@ -28,6 +30,36 @@ class FullDisk(Case):
         wait_until("the disk is full", lambda: "the disk is full" in node.log())
         with expected_failure("NOSPACE"):
             self.assertIsInstance(ask(reader, "EXISTS", *(f"key{n + 1}" for n in range(600))), int)
+
+    def test_the_keys_of_a_write_across_shards_stay_readable(self):
+        cluster = self.sharded(start=False, segment_size="1mb", split=[0])
+        (node,) = cluster.nodes
+        cluster.start()
+        # Only shard 1 is on the small disk.
+        self.assertEqual(0, node.terminate())
+        folder, copy = Path(node.data, "shards", "1"), self.directory() / "copy"
+        folder.rename(copy)
+        disk = self.enterContext(harness.Mount(str(folder), "tmpfs", 40 << 20))
+        self.addCleanup(node.kill)
+        shutil.copytree(copy, disk.path, dirs_exist_ok=True)
+        faults = faultio.Faults(node)
+        node.environment = faults.environment | {"FAULTIO_PATH": str(Path(node.data, "shard-0000").resolve())}
+        client, writer = self.connect(node.start().wait_serving()), self.connect(node)
+        fillers = [f"{{a}}{n}".ljust(8000) for n in range(400)]
+        for key in fillers:
+            client.call("SET", key, 1)
+
+        # The disk of shard 1 fills between its intent and the decision of shard 0.
+        faults.arm(faultio.SYNC, faultio.HANG)
+        writer.send("MSET", "{b}", 1, "{a}", random.randbytes(300_000))
+        wait_until("the decision is being written", lambda: faults.hits > 0, PATIENCE)
+        for key in fillers:
+            disk.balloon(0)
+            if ask(client, "DEL", key) != 1:
+                break
+        faults.disarm()
+        with expected_failure("whose outcome must be written first"):
+            self.assertIsInstance(ask(client, "STRLEN", "{a}"), int)
 
 
 if __name__ == "__main__":
