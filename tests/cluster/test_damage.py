@@ -522,6 +522,29 @@ class Damage(unittest.TestCase):
         self.victim.kill()
 
 
+class SingleVoter(unittest.TestCase):
+    def test_f07_its_learner_resyncs_and_members_can_be_added(self):
+        with Cluster(1, **OPTIONS) as cluster:
+            (voter,) = cluster.nodes
+            data.fill(voter, "k", COUNT, SIZE)
+
+            def add(name, *options):
+                node = cluster.joiner(name).start()
+                done = cluster.kvctl("member", "add", name, f"{node.host}:{node.peer_port}", "--wait", *options, timeout=90)
+                self.assertEqual(0, done.returncode, done.stderr)
+                return node
+            learner = add("learner", "--learner")
+            cluster.wait_converged()
+            self.assertEqual(0, learner.terminate())
+            flip(shard(learner, "MANIFEST"), 100)
+
+            learner.start()
+            wait_until("the quarantine is over", lambda: "the quarantine is over" in learner.log(), 40)
+            cluster.wait_converged()
+            self.assertEqual(COUNT, learner.status()["keys"])
+            add("third")
+
+
 class LastWrite(unittest.TestCase):
     def test_f07_zeros_in_a_value_do_not_make_its_corruption_a_torn_write(self):
         (node,) = self.enterContext(Cluster(1, **SMALL)).nodes

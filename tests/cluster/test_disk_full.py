@@ -3,11 +3,13 @@
 everything is as before within seconds when there is space again."""
 
 import contextlib
+import errno
 import itertools
 import os
 import unittest
 
 import data
+import faultio
 import harness
 from certs import figure
 from harness import SMALL, Cluster, Mount, ReplyError, wait_until
@@ -241,6 +243,26 @@ class FullFollower(unittest.TestCase):
             mount.burst()
             cluster.wait_converged()
             self.assertEqual(0, cluster.kvctl("compact", follower.name, timeout=60).returncode)
+
+
+class FailingCompaction(unittest.TestCase):
+    def test_compact_reports_failures_although_the_disk_has_space(self):
+        with Cluster(1, start=False, compaction_rate=0, **SMALL) as cluster:
+            (node,) = cluster.nodes
+            faults = faultio.Faults(node)
+            node.environment = faults.environment
+            with cluster.start().leader().client(30) as client:
+                for number in range(300):
+                    client.call("SET", f"key{number}", os.urandom(16_000))
+                client.call("DEL", *(f"key{number}" for number in range(300) if number % 4 != 0))
+
+            faults.arm(faultio.WRITE, faultio.ERROR_EVER, 1, errno.ENOSPC, name=".tab")
+            done = cluster.kvctl("compact", timeout=50)
+            self.assertEqual(1, done.returncode, done.stdout)
+            self.assertIn(f"{node.name}: compaction keeps failing", done.stderr)
+
+            faults.disarm()
+            self.assertEqual(0, cluster.kvctl("compact", timeout=60).returncode)
 
 
 class Damaged(unittest.TestCase):

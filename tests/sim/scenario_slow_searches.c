@@ -509,6 +509,30 @@ TEST(slow_searches, a_transaction_opens_its_snapshot_after_it_has_its_keys_in_ot
     scenario_end(sim);
 }
 
+/* An earlier snapshot could miss a write that precedes the connection's own. */
+TEST(slow_searches, a_transaction_opens_its_snapshot_after_the_earlier_commands_of_its_connection)
+{
+    struct sim *sim = begin_with_documents(15, WHOLE);
+    scenario_shard_run(sim, "MOVE 1 2");
+    scenario_shard_run(sim, "MOVE 2 1");
+    struct sim_session *searcher = scenario_connect(sim, COORDINATOR);
+    EXPECT_TEXT(call(searcher, "SELECT 2"), OK_REPLY);
+    struct sim_session *writer = connect_to(sim, 0, WHOLE);
+    EXPECT_TEXT(call(writer, "FT.SEARCH i * LIMIT 0 0"), "*1\r\n:600\r\n");
+    for (uint32_t i = 0; i < sim->node_count; i++) {
+        if (i != COORDINATOR) sim_freeze(sim, sim_core(sim, COORDINATOR, i)->id, 150);
+    }
+    sim_session_send(searcher, "SET c 1\r\nMULTI\r\nEXISTS {c}none\r\nSELECT 1\r\n"
+                               "FT.SEARCH i * LIMIT 0 0\r\nEXEC");
+    run_for(sim, 40);
+    EXPECT_TEXT(call(writer, "DEL d2"), ":1\r\n");
+    EXPECT_EQ(searcher->in.size, 0);
+
+    for (uint32_t i = 0; i < 5; i++) EXPECT_EQ(await_reply(searcher)[0], '+');
+    EXPECT_TEXT(await_reply(searcher), "*3\r\n:0\r\n" OK_REPLY "*1\r\n:599\r\n");
+    scenario_end(sim);
+}
+
 TEST(slow_searches, a_transaction_keeps_no_key_while_it_waits_for_a_build)
 {
     struct sim *sim = begin_with_documents(13, SPLIT);
