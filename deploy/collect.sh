@@ -20,6 +20,11 @@ needed_by() { LC_ALL=C readelf --dynamic "$@" | sed -nE 's/.*\(NEEDED\).*\[(.*)\
 
 find_library() {
     local folder
+    # A separately installed GCC may have redirected this link. Only Debian's own programs load the library.
+    if [ "$1" = libstdc++.so.6 ] && [ -z "$sysroot" ]; then
+        query --listfiles "libstdc++6:$(dpkg --print-architecture)" | grep -E '/libstdc\+\+\.so\.6\.[0-9.]+$' && return
+    fi
+
     for folder in "$sysroot"{/usr,}/lib/"$triplet"; do
         if [ -e "$folder/$1" ]; then realpath "$folder/$1" && return; fi
     done
