@@ -102,6 +102,30 @@ TEST(fallback, no_snapshot_opens_until_all_shards_are_locked)
     scenario_end(sim);
 }
 
+static bool has_database_lock_or_snapshot(const struct jobs *jobs)
+{
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        if (jobs->list[i]->held_all != 0) return true;
+    }
+    return jobs->distributed_snapshot_count > 0;
+}
+
+/* The participant stalls after it has confirmed its quorum, and for less than the deadline of the lock. */
+TEST(fallback, no_snapshot_of_many_keys_opens_until_the_database_is_locked)
+{
+    struct sim *sim = begin_with_large_value(2, true);
+    struct sim_session *reader = send_read(sim);
+    struct sim_session *writer = scenario_connect(sim, COORDINATOR);
+    RUN_UNTIL(sim, has_database_lock_or_snapshot(jobs_of(sim, COORDINATOR)))
+    sim_freeze(sim, sim_core(sim, PARTICIPANT, PARTICIPANT)->id, 30);
+    sim_run_for(sim, 5);
+    sim_session_send(writer, "SET c 1");
+    EXPECT_TEXT(sim_session_receive(writer, 15), "");
+    expect_values(reader, "*5\r\n" ONE(0));
+    EXPECT_TEXT(receive(writer), OK_REPLY);
+    scenario_end(sim);
+}
+
 TEST(fallback, reads_of_many_keys_take_turns)
 {
     struct sim *sim = begin_with_large_value(5, true);
