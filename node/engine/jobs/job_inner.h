@@ -26,9 +26,9 @@ struct job {
     bool is_timer_stopped;
     void (*close)(void *context); /* NULL: none */
     void *context;
-    struct buf *shadows;               /* struct element_id */
-    const struct write_set *write_set; /* NULL: it has none. */
-    struct buf notices;                /* As notices.pending, because a job pauses. */
+    struct buf *shadows;         /* struct element_id */
+    struct write_set *write_set; /* NULL: it has none. */
+    struct buf notices;          /* As notices.pending, because a job pauses. */
 
     /* TASK_LOCKED, TASK_CONFLICT or TASK_WAITS once the job is aborted; otherwise TASK_DONE. */
     enum task_end abort;

@@ -138,7 +138,7 @@ void replay_block(struct eval *eval, const struct blocking_request *request)
         return;
     }
 
-    /* If the client blocks, the job ends here, and write_set_close() frees the part. */
+    /* If the client blocks, the job ends here, and task_exit() frees the part. */
     if (write_set->is_stale) task_exit(eval, TASK_WAITS);
     write_set->part = eval->task;
     write_set_leave(write_set);

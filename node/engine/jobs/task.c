@@ -17,6 +17,7 @@
 
 [[noreturn]] void task_exit(struct eval *eval, enum task_end end)
 {
+    if (eval->job != NULL) write_set_drop_part(eval->job);
     eval->task->end = end;
     longjmp(*eval->task->exit, 1);
 }

@@ -63,6 +63,14 @@ void write_set_open(struct write_set *write_set, struct eval *job)
     swap_batches(write_set);
 }
 
+void write_set_drop_part(struct job *job)
+{
+    struct write_set *write_set = job->write_set;
+    if (write_set == NULL || write_set->part == NULL) return;
+    arena_close(&write_set->part->arena, &job->eval.shard->jobs.to_free);
+    write_set->part = NULL;
+}
+
 void write_set_close(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
@@ -71,7 +79,7 @@ void write_set_close(struct write_set *write_set)
     CHECK(shard->jobs.write_set_count > 0);
     CHECK(shard->jobs.write_set_size >= write_set->memory_size);
 
-    if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
+    write_set_drop_part(write_set->job->job);
     swap_batches(write_set);
     order_discard(shard);
     batches_close(&shard->batches);

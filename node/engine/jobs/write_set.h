@@ -76,6 +76,8 @@ struct write_set {
 
 void write_set_open(struct write_set *write_set, struct eval *job);
 void write_set_close(struct write_set *write_set); /* Allowed at any pause of the job. */
+/* Frees the paused part of @job, if any. It is on the job's stack, so call this before that is unwound. */
+void write_set_drop_part(struct job *job);
 
 /* Gives @eval the time of the job, which may advance in each pause. */
 void write_set_set_time(const struct write_set *write_set, struct eval *eval);
