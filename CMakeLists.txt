@@ -110,7 +110,7 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/node/server/host/main.c)
   file(GLOB helper_sources CONFIGURE_DEPENDS client/helper/*.c)
   add_executable(kvnode node/server/host/main.c ${helper_sources})
   target_link_libraries(kvnode PRIVATE kv_host kv_ctl)
-  target_link_options(kvnode PRIVATE -Wl,--as-needed)
+  target_link_options(kvnode PRIVATE -Wl,--as-needed ${kv_pack_relocations})
   # Names instead of addresses in the stack of a crash report, and an ID that finds the debug symbols.
   target_link_options(kvnode PRIVATE -rdynamic -Wl,--build-id)
   # Under this name it takes the options of Redis. The link is not in bin, where it could shadow an installed Redis.
@@ -127,7 +127,7 @@ if(ctl_sources AND TARGET kvclient_static)
   add_executable(kvctl client/kvctl/kvctl.c)
   target_link_libraries(kvctl PRIVATE kv_ctl)
   # Without --gc-sections, unused functions of the server would pull in libraft and Lua.
-  target_link_options(kvctl PRIVATE -Wl,--as-needed,--gc-sections)
+  target_link_options(kvctl PRIVATE -Wl,--as-needed,--gc-sections ${kv_pack_relocations})
   if(EDIT_FOUND)
     target_compile_definitions(kv_ctl PRIVATE KV_LIBEDIT=1)
     target_link_libraries(kv_ctl PRIVATE PkgConfig::EDIT)

@@ -34,10 +34,11 @@ static void put_list_json(const struct ctl *ctl, const struct kv_reply *reply, c
 static void put_list_text(const struct kv_reply *reply, bool colour)
 {
     static const char *const names[] = {"DB", "KEYS", "SIZE", "BUDGET", "POLICY"};
-    static struct ctl_table table = {.right = 0xF};
+    static struct ctl_table table;
     char text[CTL_SIZE_TEXT];
     const struct kv_reply *databases = ctl_field(reply, "databases");
     const uint64_t maxmemory = ctl_field_number(reply, "maxmemory");
+    table.right = 0xF;
     ctl_table_head(&table, names, sizeof names / sizeof names[0]);
     for (size_t i = 0; i < databases->count; i++) {
         const struct kv_reply *database = &databases->items[i];

@@ -160,7 +160,7 @@ void ctl_shard_put(const struct ctl *ctl, const json_t *list)
 {
     static const char *const names[] = {"SHARD", "STATE", "LEADER", "REPLICAS",
                                         "KEYS",  "SIZE",  "DATA"};
-    static struct ctl_table table = {.right = 0x31};
+    static struct ctl_table table;
     const json_t *shards = json_object_get(list, "shards");
     if (ctl->json) {
         ctl_json_list_begin("shards");
@@ -168,6 +168,7 @@ void ctl_shard_put(const struct ctl *ctl, const json_t *list)
         ctl_json_end();
         return;
     }
+    table.right = 0x31;
     ctl_table_head(&table, names, sizeof names / sizeof names[0]);
     for (size_t i = 0; i < json_array_size(shards); i++)
         put_row(&table, list, json_array_get(shards, i));

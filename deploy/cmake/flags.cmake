@@ -1,6 +1,7 @@
 # Compiler and linker flags, carried by one interface target.
 include(CheckCCompilerFlag)
 include(CheckLinkerFlag)
+include(CheckSymbolExists)
 
 check_pie_supported(LANGUAGES C)
 
@@ -48,6 +49,13 @@ elseif(NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
     endif()
   endforeach()
   target_link_options(kv_flags INTERFACE -Wl,-z,relro -Wl,-z,now -Wl,-z,noexecstack)
+
+  # Packed relocations make kvnode 0.5 MB smaller. A newer linker also packs them for a glibc that cannot load them.
+  check_symbol_exists(DT_RELR elf.h has_relr_loader)
+  check_linker_flag(C -Wl,--fatal-warnings,-z,pack-relative-relocs has_relr_linker)
+  if(has_relr_loader AND has_relr_linker)
+    set(kv_pack_relocations -Wl,-z,pack-relative-relocs)
+  endif()
 endif()
 
 if(KV_FUZZ)
