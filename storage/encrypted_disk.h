@@ -36,6 +36,7 @@ struct encrypted_disk_rewrite {
     const char *folder; /* The store's. The top directory and received snapshots are covered too. */
     uint64_t rate;      /* Bytes per second. */
     uint64_t free_size_min; /* The disk space that a copy must leave. */
+    bool is_compacting;     /* Compaction then gets most of the bulk lane's time. */
 };
 /* Call periodically. Users of @disk notice nothing: contents and open handles stay valid. */
 void encrypted_disk_rewrite_tick(struct disk *disk, const struct encrypted_disk_rewrite *options,

@@ -17,6 +17,10 @@
 #define PAUSE_MS_MIN 250u /* Between passes. It doubles while they achieve nothing. */
 #define PAUSE_MS_MAX 30000u
 #define STEP_COST (4u * KIB) /* What a step counts for, beside the bytes that it copies. */
+/* Compaction makes many small requests in the same lane. If each waited for a step, it would fall behind the writes.
+ * So while it runs, a step is followed by a delay of this many times its duration. */
+#define DELAY_FACTOR 3u
+#define DELAY_MS_MAX 5000u
 
 enum step { STEP_IDLE, STEP_LIST, STEP_NEXT, STEP_OPEN, STEP_COPY, STEP_RENAME, STEP_CLOSE };
 
@@ -31,10 +35,11 @@ struct rewrite {
     struct encrypted_disk_rewrite options; /* As of the start of the pass. */
     enum step step;
     struct disk_op op;
-    bool is_busy;
+    bool is_busy, is_compacting;
     uint64_t step_size; /* The bytes that the last step has read. */
     int64_t credit;     /* The bytes that may be read before the next tick. */
     uint64_t tick_ms;
+    uint64_t resume_ms; /* The end of the delay after the last step. */
 
     /* The pass. */
     const struct data_key *key; /* The newest one at its start. */
@@ -257,6 +262,7 @@ static void advance(struct rewrite *rewrite)
     const struct disk *disk = &rewrite->wrapper->inner;
     if (rewrite->step == STEP_COPY && rewrite->outcome == OUTCOME_NONE) rewrite->step = STEP_CLOSE;
     if (rewrite->credit <= 0) return;
+    if (rewrite->is_compacting && rewrite->tick_ms < rewrite->resume_ms) return;
     if (rewrite->step == STEP_NEXT) rewrite->step = choose_file(rewrite);
     if (rewrite->step == STEP_IDLE) return;
 
@@ -278,6 +284,8 @@ static void step_done(struct disk_op *op)
     struct rewrite *rewrite = op->owner;
     rewrite->is_busy = false;
     rewrite->credit -= (int64_t)(STEP_COST + rewrite->step_size);
+    const uint64_t delay_ms = DELAY_FACTOR * (rewrite->tick_ms - rewrite->active_ms);
+    rewrite->resume_ms = rewrite->tick_ms + (delay_ms < DELAY_MS_MAX ? delay_ms : DELAY_MS_MAX);
     if (rewrite->step == STEP_CLOSE)
         encrypted_disk_rewrite_yield(rewrite->wrapper, rewrite->name_hash);
     advance(rewrite);
@@ -318,6 +326,7 @@ void encrypted_disk_rewrite_cancel(struct disk *disk)
     encrypted_disk_rewrite_yield(rewrite->wrapper, rewrite->name_hash);
     rewrite->step = STEP_CLOSE;
     rewrite->credit = 1;
+    rewrite->resume_ms = 0;
     advance(rewrite);
 }
 
@@ -338,6 +347,7 @@ void encrypted_disk_rewrite_tick(struct disk *disk, const struct encrypted_disk_
     if (rewrite->credit > 0) rewrite->credit = 0;
     rewrite->credit += (int64_t)((options->rate / 1000 + 1) * elapsed_ms);
     rewrite->tick_ms = now_ms;
+    rewrite->is_compacting = options->is_compacting;
 
     if (rewrite->is_busy) return;
     if (rewrite->step == STEP_IDLE) begin_pass_if_due(rewrite, options);

@@ -50,6 +50,7 @@ void store_reencrypt(struct store *store, uint64_t rate, uint64_t now_ms)
         .folder = store->config.folder,
         .rate = rate,
         .free_size_min = STORE_FREE_SEGMENTS * store->config.segment_size,
+        .is_compacting = store->compact.state != COMPACT_IDLE,
     };
     log_follow_key(&store->log);
     if (store->config.disk->keyring->outgoing != NULL) return; /* The log goes first. */

@@ -37,6 +37,13 @@ MUTANTS = [
         ["test_reencryption a_write"],
     ),
     (
+        "encryption: re-encryption does not give way to compaction",
+        "storage/store_disk.c",
+        ".is_compacting = store->compact.state != COMPACT_IDLE,",
+        ".is_compacting = false,",
+        ["test_store_reencryption"],
+    ),
+    (
         "encryption: the key of a file that is being moved is dropped",
         "storage/keyring.c",
         "which == KEYRING_PIN_ALL &&",
