@@ -125,7 +125,7 @@ SEEDS = {
     "shards": "--seed 1 --seeds 68 --shards",
     "shards-members": "--seed 1 --seeds 20 --shards --members",
     "mixed": "--seed 1 --seeds 120 --mixed",
-    "races": "--seed 1 --seeds 28 --races",
+    "races": "--seed 1 --seeds 29 --races",
     "twice": "--seed 1 --seeds 5 --twice",
     "mixed-twice": "--seed 611 --seeds 10 --mixed --twice",
 }
