@@ -1,11 +1,12 @@
 #include "storage/store_grace.h"
 
+#include "storage/base/check.h"
 #include "storage/store_inner.h"
 
 /* Held garbage may exceed what any node may have by this many times the flushed bytes, plus a minimum. */
 #define FLUSHED_FACTOR 4u
 #define HELD_SIZE_MIN (4u * MIB)
-#define BACKLOG_FACTOR 64u /* Bounds backlog_size, as a multiple of the flushed bytes. */
+#define BACKLOG_FACTOR 64u /* Bounds the backlog, as a multiple of the flushed bytes. */
 
 /* Finds the snapshot from which the state before entry @index can be rebuilt. */
 static bool find_base(const struct manifest *manifest, uint64_t index, uint64_t *base_index)
@@ -37,42 +38,52 @@ static void add_weight(struct store_grace *grace, uint64_t base_index, uint64_t 
     grace->weights[slot].keys = keys;
 }
 
-/* The bytes of dead effects in the held files. Padding does not count, since small writes have much of it. */
+/* The bytes of dead effects. Padding does not count, since small writes have much of it. */
+static uint64_t garbage_of(const struct file_info *file)
+{
+    return file->told > file->live ? file->told - file->live : 0;
+}
+
 static uint64_t held_garbage(const struct store *store)
 {
     uint64_t size = 0;
     for (uint32_t i = 0; i < store->catalog.order_count; i++) {
         const struct file_info *file = store->catalog.order[i];
         if (!store_grace_holds(&store->compact.grace, &file->file)) break;
-        if (file->told > file->live) size += file->told - file->live;
+        size += garbage_of(file);
     }
     return size;
 }
 
 /* Compaction may be behind at the flush, above all after packing, which leaves many times the packed size as garbage.
  * The flushed database's share of that must not end the period at once. */
-static void add_backlog(struct store *store, uint64_t size)
+uint64_t store_grace_measure(struct flush_sizes *sizes, const struct file_catalog *catalog,
+                             uint32_t database)
 {
-    struct store_grace *grace = &store->compact.grace;
-    const uint64_t garbage = held_garbage(store);
-    if (size == 0 || garbage <= grace->flushed_size) return;
+    uint64_t size = 0, live = 0, garbage = 0;
+    for (uint32_t i = 0; i < catalog->order_count; i++) {
+        const struct file_info *file = catalog->order[i];
+        size += file->live_of[database];
+        live += file->live;
+        garbage += garbage_of(file);
+    }
+    CHECK(size <= live);
 
-    const double share = (double)size / (double)file_catalog_live(&store->catalog);
-    uint64_t backlog = (uint64_t)(share * (double)(garbage - grace->flushed_size));
-    if (backlog > BACKLOG_FACTOR * size) backlog = BACKLOG_FACTOR * size;
-    if (backlog > grace->backlog_size) grace->backlog_size = backlog;
+    if (size > 0 && garbage > sizes->flushed) {
+        const double share = (double)size / (double)live;
+        uint64_t backlog = (uint64_t)(share * (double)(garbage - sizes->flushed));
+        if (backlog > BACKLOG_FACTOR * size) backlog = BACKLOG_FACTOR * size;
+        if (backlog > sizes->backlog) sizes->backlog = backlog;
+    }
+    sizes->flushed += size;
+    return size;
 }
 
 static void add_flushed(struct store *store, uint32_t database, uint64_t index)
 {
     struct store_grace *grace = &store->compact.grace;
-    uint64_t size = 0;
-    for (uint32_t i = 0; i < store->catalog.order_count; i++)
-        size += store->catalog.order[i]->live_of[database];
-    if (!store->spaces.is_loading) {
-        add_backlog(store, size);
-        grace->flushed_size += size;
-    }
+    /* During the load, store_grace_loaded() replaces these sizes. */
+    const uint64_t size = store_grace_measure(&grace->sizes, &store->catalog, database);
     if (size < grace->main.size) return;
     grace->main.index = index;
     grace->main.begin_ms = UINT64_MAX;
@@ -103,20 +114,19 @@ COLD void store_grace_flush(struct store *store, uint32_t database, uint64_t ind
     add_flushed(store, database, index);
 }
 
-void store_grace_loaded(struct store_grace *grace, uint64_t size, uint64_t garbage_size)
+void store_grace_loaded(struct store_grace *grace, struct flush_sizes sizes)
 {
     if (grace->index == 0) return;
-    grace->flushed_size = grace->main.size = size;
-    grace->backlog_size = garbage_size < BACKLOG_FACTOR * size ? garbage_size
-                                                               : BACKLOG_FACTOR * size;
+    grace->sizes = sizes;
+    grace->main.size = sizes.flushed;
 }
 
 /* Without a flush, a node has its retained log, a few segments and half of the live data as garbage. */
 static uint64_t garbage_limit(const struct store *store)
 {
-    return FLUSHED_FACTOR * store->compact.grace.flushed_size + store->compact.grace.backlog_size +
-           HELD_SIZE_MIN + store->config.retention_size +
-           STORE_FREE_SEGMENTS * store->config.segment_size +
+    const struct flush_sizes *sizes = &store->compact.grace.sizes;
+    return FLUSHED_FACTOR * sizes->flushed + sizes->backlog + HELD_SIZE_MIN +
+           store->config.retention_size + STORE_FREE_SEGMENTS * store->config.segment_size +
            file_catalog_live(&store->catalog) / 2;
 }
 
@@ -159,7 +169,8 @@ void store_grace_update(struct store *store, uint64_t now_ms)
 
 void store_grace_release(struct store_grace *grace)
 {
-    grace->index = grace->flushed_size = grace->backlog_size = grace->main.size = 0;
+    grace->index = grace->main.size = 0;
+    grace->sizes = (struct flush_sizes){};
     memset(grace->weights, 0, sizeof grace->weights);
 }
 

@@ -13,15 +13,21 @@
 /* How often each database may start the period again while compaction is waiting. */
 #define GRACE_FLUSHES_MAX 3u
 
+struct file_catalog;
 struct store;
 
+/* In bytes. */
+struct flush_sizes {
+    uint64_t flushed; /* What the flushes removed. */
+    uint64_t backlog; /* The garbage from before a flush that is attributed to its data. */
+};
+
 struct store_grace {
-    uint64_t period_ms;    /* The option flush-grace. */
-    uint64_t index;        /* Of the newest protected flush; 0: no files are held. */
-    uint32_t databases;    /* A bit for each that was flushed since files have been held. */
-    uint64_t begin_ms;     /* UINT64_MAX: in the next event loop iteration. */
-    uint64_t flushed_size; /* Bytes that the protected flushes removed. */
-    uint64_t backlog_size; /* The garbage that is attributed to that data from before the flush. */
+    uint64_t period_ms;       /* The option flush-grace. */
+    uint64_t index;           /* Of the newest protected flush; 0: no files are held. */
+    uint32_t databases;       /* A bit for each that was flushed since files have been held. */
+    uint64_t begin_ms;        /* UINT64_MAX: in the next event loop iteration. */
+    struct flush_sizes sizes; /* Of the protected flushes. */
     /* The flush that removed the most bytes. It stays protected if later ones hold too much. */
     struct {
         uint64_t index, begin_ms, size;
@@ -38,9 +44,11 @@ struct store_grace {
 
 /* Call before a flush of @database in entry @index is applied. */
 void store_grace_flush(struct store *store, uint32_t database, uint64_t index);
-/* Call after the load of the index, in which store_grace_flush() sees only a share of the keys. The flushes in the
- * files have removed @size live bytes, and their databases had @garbage_size beside these. */
-void store_grace_loaded(struct store_grace *grace, uint64_t size, uint64_t garbage_size);
+/* Adds a flush of @database that is about to be applied to @catalog. Returns the live bytes that it removes. */
+uint64_t store_grace_measure(struct flush_sizes *sizes, const struct file_catalog *catalog,
+                             uint32_t database);
+/* Call after the load of the index, in which store_grace_flush() sees only a share of the keys. */
+void store_grace_loaded(struct store_grace *grace, struct flush_sizes sizes);
 /* Releases the files if they can no longer be held. */
 void store_grace_update(struct store *store, uint64_t now_ms);
 /* Returns how many live bytes may be deleted before the held files have too much garbage. */

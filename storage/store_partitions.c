@@ -64,16 +64,10 @@ static bool is_grace_key(const struct hint_entry *entry)
 /* Call before the @databases, a mask, are flushed. */
 static COLD void measure_flush(struct store_partition *partition, uint32_t databases)
 {
-    uint64_t live = 0, total = 0;
     for (uint32_t left = databases; left != 0; left &= left - 1) {
-        for (uint32_t i = 0; i < partition->catalog->order_count; i++) {
-            const struct file_info *file = partition->catalog->order[i];
-            live += file->live_of[__builtin_ctz(left)];
-            total += file->unflushed_of[__builtin_ctz(left)];
-        }
+        (void)store_grace_measure(&partition->flushes, partition->catalog,
+                                  (uint32_t)__builtin_ctz(left));
     }
-    partition->flushed_size += live;
-    if (total > live + partition->backlog_size) partition->backlog_size = total - live;
 }
 
 static void apply_one(struct store_partition *partition, struct file_info *file,
@@ -93,7 +87,7 @@ static void apply_one(struct store_partition *partition, struct file_info *file,
         const uint64_t size = align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
         file->told += size;
         /* Whether a skipped put was still live at the flush is not known. */
-        if (entry->kind == EFFECT_PUT && partition->pass == 0) partition->flushed_size += size;
+        if (entry->kind == EFFECT_PUT && partition->pass == 0) partition->flushes.flushed += size;
         file_catalog_replaced(partition->catalog, file, revision_index(flush_revision), size);
         if (reserved_in(entry->space, entry->key)) store_note_reserved(partition->store, entry);
     } else if (partition->number == 0) {
@@ -388,12 +382,12 @@ static void join(struct store_partitions *partitions)
 static void report_flushes(const struct store_partitions *partitions)
 {
     const uint64_t pass_count = partitions->list[0].modulus / partitions->count;
-    uint64_t size = 0, backlog_size = 0;
+    struct flush_sizes sizes = {};
     for (uint32_t i = 0; i < partitions->count; i++) {
-        size += partitions->list[i].flushed_size * pass_count;
-        backlog_size += partitions->list[i].backlog_size * pass_count;
+        sizes.flushed += partitions->list[i].flushes.flushed * pass_count;
+        sizes.backlog += partitions->list[i].flushes.backlog * pass_count;
     }
-    store_grace_loaded(&partitions->store->compact.grace, size, backlog_size);
+    store_grace_loaded(&partitions->store->compact.grace, sizes);
 }
 
 void store_partitions_end(struct store_partitions *partitions, bool is_good)

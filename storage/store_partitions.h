@@ -27,9 +27,8 @@ struct store_partition {
     enum err err;
     /* The first partition collects the deletes of all, because they must be added in order. */
     struct recent_deletes deletes;
-    uint64_t delete_revision; /* Of the last one. */
-    /* In the first pass: the live bytes that flushes have removed, and the most garbage that one has found. */
-    uint64_t flushed_size, backlog_size;
+    uint64_t delete_revision;   /* Of the last one. */
+    struct flush_sizes flushes; /* Measured in the first pass. */
 };
 
 /* A hint that is read ahead while another is applied. */

@@ -28,5 +28,5 @@ MUTANTS = [
     ("packing: each shard keeps as much freed memory as a whole node", "node/engine/memory/memory.c",
      "DEFRAG_SHRUNK_SIZE / (shard->config->other_shard_count + 1)", "DEFRAG_SHRUNK_SIZE", UNIT),
     ("packing: its garbage ends the grace period of a flush", "storage/store_grace.c",
-     "        add_backlog(store, size);", "        add_backlog(store, 0);", ["test_store_grace"]),
+     "sizes->backlog = backlog;", "sizes->backlog = 0;", ["test_store_grace"]),
 ]

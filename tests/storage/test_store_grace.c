@@ -177,13 +177,16 @@ TEST(store_grace, a_restart_does_not_change_how_much_garbage_may_be_held)
     for (uint32_t i = 0; i < 3; i++) apply_in(space_of_keys(1), EFFECT_PUT, 4000 + i);
     apply_in(space_of_keys(1), EFFECT_FLUSH, 1);
     run(300);
-    const uint64_t size = model.store->compact.grace.flushed_size;
+    const uint64_t size = model.store->compact.grace.sizes.flushed;
+    const uint64_t backlog = model.store->compact.grace.sizes.backlog;
     EXPECT_LT(300 * KIB, size);
+    EXPECT_LT(size / 2, backlog);
 
     for (uint32_t cpu_count = 1; cpu_count <= 4; cpu_count++) {
         restart(cpu_count);
-        EXPECT_EQ(model.store->compact.grace.flushed_size, size);
-        EXPECT_LT(model.store->compact.grace.backlog_size, 2 * size);
+        EXPECT_EQ(model.store->compact.grace.sizes.flushed, size);
+        assert_in_range(model.store->compact.grace.sizes.backlog, backlog * 9 / 10,
+                        backlog * 11 / 10);
     }
     store_close(model.store);
     model_close(&model);
@@ -200,13 +203,13 @@ TEST(store_grace, a_restart_finds_the_size_of_a_flush_that_deletes_each_key)
                   &payload);
     apply_payload(&payload);
     run(300);
-    const uint64_t size = model.store->compact.grace.flushed_size;
+    const uint64_t size = model.store->compact.grace.sizes.flushed;
     EXPECT_LT(900 * KIB, size);
     (void)store_seal_upto(model.store, model.last_index);
     run(300);
 
     restart(3);
-    assert_in_range(model.store->compact.grace.flushed_size, size - KIB, size);
+    assert_in_range(model.store->compact.grace.sizes.flushed, size - KIB, size);
     store_close(model.store);
     model_close(&model);
 }
