@@ -44,6 +44,13 @@ MUTANTS = [
         ["test_store_reencryption"],
     ),
     (
+        "encryption: a canceled copy waits for compaction",
+        "storage/encrypted_disk_rewrite.c",
+        "    rewrite->resume_ms = 0;\n",
+        "",
+        ["test_reencryption canceling"],
+    ),
+    (
         "encryption: the key of a file that is being moved is dropped",
         "storage/keyring.c",
         "which == KEYRING_PIN_ALL &&",

@@ -138,6 +138,24 @@ TEST(reencryption, canceling_at_any_step_never_blocks_and_leaves_no_copy)
     }
 }
 
+TEST(reencryption, canceling_does_not_wait_for_the_delay_that_compaction_causes)
+{
+    const struct encrypted_disk_rewrite options = {
+        .folder = "store", .rate = 64 * MIB, .is_compacting = true};
+    begin_and_step(1);
+    encrypted_disk_rewrite_tick(disk, &options, now_ms += 1000);
+    sim_disk_settle(&sim);
+    EXPECT_TRUE(sim_disk_exists(&sim, "rewrite.tmp") && !is_current());
+
+    sim.is_serving = true;
+    encrypted_disk_rewrite_cancel(disk);
+    sim_disk_settle(&sim);
+    sim.is_serving = false;
+    EXPECT_TRUE(!sim_disk_exists(&sim, "rewrite.tmp"));
+    expect_file("file", slice_of(contents, SIZE));
+    sim_disk_close(&sim);
+}
+
 TEST(reencryption, a_power_cut_at_any_change_keeps_the_contents)
 {
     for (uint32_t i = 0; i < 24; i++) {
