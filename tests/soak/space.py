@@ -2,6 +2,7 @@
 
 import collections
 import itertools
+import pathlib
 import time
 from typing import NamedTuple
 
@@ -23,6 +24,7 @@ class Usage(NamedTuple):
     flush: int  # Garbage that is kept for the grace period.
     resync: int  # Garbage that is kept for a member that is behind.
     pinned: int  # Files that compaction has replaced, and that a backup or a snapshot transfer still needs.
+    incoming: int  # The part of a snapshot that the node has received so far.
     hints: int
     other: int  # The reserve, search checkpoints, unfinished tables, quarantined files, and rounding to blocks.
 
@@ -37,8 +39,12 @@ def shard_report(node, shard):
         return fields(client.call("KV.DISK"))
 
 
+def incoming_size(node):
+    return sum(map(disk_usage, pathlib.Path(node.data).rglob("incoming")))
+
+
 def measure(node, shard_count):
-    total, parts = disk_usage(node.data), collections.Counter()
+    total, parts = disk_usage(node.data), collections.Counter(incoming=incoming_size(node))
     for shard in range(shard_count):
         report = wait_until(f"{node.name} reports shard {shard}", lambda shard=shard: shard_report(node, shard), 60)
         kept = {"history": report.get("history", 0), "flush": report.get("flush_held", 0),
@@ -75,7 +81,8 @@ class Space:
         usage, now = measure(node, self.shard_count), time.monotonic()
         self.held[node].append((now, min(usage.flush, FLUSHED_FACTOR * self.flushed_size)))
         held = max(size for moment, size in self.held[node] if moment > now - CATCH_UP_SECONDS)
-        self.samples.append((f"{title} {node.name}", usage, self.size_max + usage.pinned + held))
+        incoming = min(usage.incoming, self.size_max)  # A snapshot consists of the leader's files.
+        self.samples.append((f"{title} {node.name}", usage, self.size_max + usage.pinned + held + incoming))
 
     def largest(self):
         return max((usage.total for _, usage, _ in self.samples), default=0)
@@ -86,9 +93,9 @@ class Space:
 
     def table(self, row_count=16):
         """Each row is the sample of its period that was closest to the bound."""
-        lines = [f"{'Disk, MiB':<28}" + "".join(f"{name:>8}" for name in ("bound", *Usage._fields))]
+        lines = [f"{'Disk, MiB':<28}" + "".join(f"{name:>9}" for name in ("bound", *Usage._fields))]
         step = len(self.samples) // row_count + 1
         for first in range(0, len(self.samples), step):
             title, usage, bound = max(self.samples[first:first + step], key=lambda sample: sample[1].total - sample[2])
-            lines.append(f"{title:<28}" + "".join(f"{size // MIB:>8}" for size in (bound, *usage)))
+            lines.append(f"{title:<28}" + "".join(f"{size // MIB:>9}" for size in (bound, *usage)))
         return "\n".join(lines)

@@ -46,7 +46,7 @@ OPTIONS = {"segment_size": SEGMENT_SIZE, "retention": RETENTION, "autopilot": "o
 # The value cache is capped, so that its growth neither looks like a leak nor hides one.
 NEW_OPTIONS = {"max-cache-memory": "8mb"}
 # The formula of docs/operating/tuning.md. The constant is the data of the other workloads, and the hint files.
-# space.py adds what is kept for a flush or a backup.
+# space.py adds what is kept for a flush or a backup, and a snapshot that is being received.
 DISK_SIZE_MAX = 2 * (DATA_SIZE + 48 * MIB) + SHARDS * (2 * RETENTION + 7 * SEGMENT_SIZE)
 FLUSHED_DATABASES = {kind.DATABASE for kind in FLUSHED}
 
@@ -426,6 +426,8 @@ class Soak(unittest.TestCase):
         self.archiver.wait_for().stop()
         harness.wait_until("no files are pinned", lambda: not any(
             space.measure(node, SHARDS).pinned for node in self.cluster.nodes), RECOVERY_SECONDS, 1)
+        harness.wait_until("no received files are left over",
+                           lambda: not any(map(space.incoming_size, self.cluster.nodes)), RECOVERY_SECONDS, 1)
 
     def verify_archive(self):
         self.archive.verify()
