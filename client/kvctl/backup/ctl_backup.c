@@ -210,7 +210,8 @@ static enum err write_shards(struct ctl *ctl, struct save *save, char *message)
         if (pass == PASSES_MAX || save->has_output_failed ||
             (err != ERR_AGAIN && err != ERR_NOT_FOUND))
             return err;
-        if (!ctl->json) ctl_note(ctl, &save->progress, "%s (updating the snapshots)", message);
+        if (!ctl->json)
+            ctl_note(ctl, &save->progress, "retrying with newer snapshots (%s)", message);
     }
     cut_encode(cut, &bytes);
     const enum err err = write_chunk(save, BACKUP_SHARDS_CUT, 0, &bytes, message);
