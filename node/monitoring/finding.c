@@ -81,7 +81,7 @@ const char finding_advice_connection_limit[] =
     "that client, or raise max-connections in the configuration file (--config) and send the node "
     "SIGHUP. The open file limit must allow that many connections.";
 const char finding_advice_disk_full[] =
-    "Free up space on the file system or enlarge it. Do not restart the node first: it would wait "
+    "Free up space on the file system or enlarge it. Do not restart the node first: it may wait "
     "for space and not respond. Do not delete files in the data directory. `kvctl disk` shows "
     "reclaimable space. The most recent log, including deleted data, is kept up to the retention "
     "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`. A follower "
