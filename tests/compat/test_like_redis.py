@@ -393,8 +393,20 @@ class LikeRedis(unittest.TestCase):
         self.compare(Redis("8.8"), 10, random_types.OF_8_8)
 
     def test_options_of_redis_8_across_shards_and_in_chunks(self):
-        families = [*random_types.OF_8_8, *(one for one in random_types.OF_8 if one.name == "options")]
+        families = [random_types.ClaimsAcrossShards("claims", random_types.CLAIMS, None, None),
+                    *(one for one in random_types.OF_8_8 + random_types.OF_8 if one.name in ("producers", "options"))]
         self.compare(Redis("8.8"), 4, families, is_split=True, string_chunk_size=3)
+
+    def test_a_stream_from_another_shard_is_claimed_like_a_restored_one(self):
+        lines = """FLUSHALL, XADD a 1 f v, XADD a 2 f v, XADD a 3 f v, XADD a 4 f v, XADD a 5 f v, XGROUP CREATE a G 0,
+            XREADGROUP GROUP G C STREAMS a >, XNACK a G FAIL IDS 1 5, XCLAIM a G D 0 4 IDLE 9000000, XCLAIM a G D 0 3 1 2"""
+        with Redis("8.8") as redis, ShardedCluster(1, 3, [0], **PATIENT) as cluster, \
+                contextlib.closing(Both(redis, cluster.nodes[0], 3, likeness.same)) as both, harness.Client(redis.port) as theirs:
+            for command in "RENAME", "COPY":
+                both.exchange([line.encode().split() for line in lines.split(",")])
+                theirs.call("RESTORE", "b", 0, theirs.call("DUMP", "a"))
+                cluster.nodes[0].call(command, "a", "b")
+                both.exchange([b"XINFO STREAM b FULL".split(), b"XREADGROUP GROUP G D CLAIM 0 STREAMS b >".split()])
 
     def test_options_of_valkey(self):
         lines = """HSETEX h XX FIELDS 1 a 1, EXISTS h, HSETEX h NX FIELDS 1 a 2, HSETEX h nx FIELDS 1 b 3, HSETEX h NX XX FIELDS 1 a 4,
