@@ -348,12 +348,25 @@ static uint64_t revealed_expiries(const struct oracle *oracle, const struct mixe
     return revealed;
 }
 
-/* A full disk delays the deletion of expired fields. Tries the read @op without each set of those that are due, and
- * that the log deletes before another write uses their key. */
+enum { FIELDS_MAX = 8 };
+
+/* Appends the fields of @key that are due at @time_ms to the @count @fields, and returns their new number. */
+static uint32_t add_due_fields(struct oracle *oracle, uint32_t key, uint64_t time_ms,
+                               struct mixed_event fields[FIELDS_MAX], uint32_t count)
+{
+    struct mixed_event field = {.kind = MIXED_FIELD_EXPIRY, .key = key, .time_ms = time_ms};
+    for (; field.member < MIXED_MEMBERS_MAX && count < FIELDS_MAX; field.member++) {
+        if (mixed_compare_expire_field(oracle->mixed, &field)) fields[count++] = field;
+    }
+    mixed_reference_rollback(oracle->mixed->reference);
+    return count;
+}
+
+/* A full disk delays the deletion of expired fields. Tries the read @op without each set of those that the log
+ * deletes before another write uses their key: one by one, or when the key expires or is evicted. */
 static bool try_without_fields(struct oracle *oracle, struct mixed_op *op, uint64_t expired,
                                uint64_t keys)
 {
-    enum { FIELDS_MAX = 8 };
     const struct mixed_event *events = (const struct mixed_event *)oracle->mixed->events.data;
     struct mixed_event fields[FIELDS_MAX];
     uint32_t count = 0;
@@ -363,9 +376,14 @@ static bool try_without_fields(struct oracle *oracle, struct mixed_op *op, uint6
         if (!event->is_inner) keys &= ~written;
         if (keys == 0 || count == FIELDS_MAX) break;
         if (event->kind == MIXED_WRITE) written |= event->op->keys;
-        if (event->kind != MIXED_FIELD_EXPIRY || (keys >> event->key & 1) == 0) continue;
-        fields[count] = *event;
-        fields[count++].time_ms = latest_ms(oracle, op);
+        if (event->kind == MIXED_WRITE || (keys >> event->key & 1) == 0) continue;
+        if (event->kind == MIXED_FIELD_EXPIRY) {
+            fields[count] = *event;
+            fields[count++].time_ms = latest_ms(oracle, op);
+        } else {
+            count = add_due_fields(oracle, event->key, latest_ms(oracle, op), fields, count);
+            keys &= ~(UINT64_C(1) << event->key);
+        }
     }
 
     for (uint32_t subset = 1; subset < 1u << count; subset++) {
