@@ -252,9 +252,27 @@ static bool read_producer_item(struct rdb_stream *stream, struct rdb_stream_item
         *item = (struct rdb_stream_item){.kind = RDB_STREAM_COUNTERS};
         item->counters.added_count = rdb_length(&reader->in);
         item->counters.duplicate_count = rdb_length(&reader->in);
-        stream->is_over = true;
+        stream->has_counters = true;
     }
     return true;
+}
+
+/* ---- delivery indexes ------------------------------------------------------------------------------------ */
+
+static bool read_index_item(struct rdb_stream *stream, struct rdb_stream_item *item)
+{
+    struct rdb_reader *reader = stream->reader;
+    if (stream->deliveries_left > 0) {
+        *item = (struct rdb_stream_item){.kind = RDB_STREAM_DELIVERY,
+                                         .id = read_raw_id(&reader->in)};
+        stream->deliveries_left--;
+    } else if (stream->is_copy && reader->in.at != reader->in.end) {
+        *item = (struct rdb_stream_item){.kind = RDB_STREAM_INDEX, .bytes = read_name(reader)};
+        item->count = stream->deliveries_left = rdb_length(&reader->in);
+    } else {
+        stream->is_over = true;
+    }
+    return !stream->is_over;
 }
 
 /* ---- all items ------------------------------------------------------------------------------------------- */
@@ -278,9 +296,9 @@ static bool step(struct rdb_stream *stream, struct rdb_stream_item *item)
         return false;
     }
     if (stream->groups_left > 0) return read_group(stream, item);
-    if (reader->format->stream_encoding >= RDB_STREAM_8_6) return read_producer_item(stream, item);
-    stream->is_over = true;
-    return false;
+    if (reader->format->stream_encoding >= RDB_STREAM_8_6 && !stream->has_counters)
+        return read_producer_item(stream, item);
+    return read_index_item(stream, item);
 }
 
 bool rdb_stream_read(struct rdb_stream *stream, struct rdb_stream_item *item)
@@ -449,6 +467,7 @@ void rdb_stream_write(const struct rdb_stream_writer *writer, const struct rdb_s
         rdb_put_length(out, item->settings.record_max);
         break;
     case RDB_STREAM_PRODUCER:
+    case RDB_STREAM_INDEX:
         rdb_put_string(&writer->to, item->bytes);
         rdb_put_length(out, item->count);
         break;

@@ -8,6 +8,11 @@
  *
  *   duration, records per producer, (producer id, (idempotent id, id)), records added, duplicates
  *
+ * A copy between shards then has each group with a delivery index, which Redis does not store. The ids are those that
+ * must move to the end of their millisecond, in that order. Releases before 0.6 do not read this far:
+ *
+ *   name, (id)
+ *
  * A pack is a listpack: entry count, deleted count, (field), 0. Then for each entry: flags, the offsets of both
  * halves of its id from the pack's id, (field, value) or only values for the pack's fields, and the number of these
  * items. Times are Unix times, and -1 means never. */
@@ -18,7 +23,8 @@
 #include "storage/format/stream_notes.h"
 
 /* Items come in this order: all entries, the head, then each group with its consumers and their pending entries,
- * and its released entries. In Redis 8, the settings, each producer with its records, and the counters follow. */
+ * and its released entries. In Redis 8, the settings, each producer with its records, and the counters follow.
+ * A copy ends with each index and its deliveries. */
 enum rdb_stream_kind {
     RDB_STREAM_ENTRY,
     RDB_STREAM_HEAD,
@@ -30,6 +36,8 @@ enum rdb_stream_kind {
     RDB_STREAM_PRODUCER,
     RDB_STREAM_RECORD,
     RDB_STREAM_COUNTERS,
+    RDB_STREAM_INDEX,
+    RDB_STREAM_DELIVERY,
 };
 
 /* Fields that do not apply to the kind are zero. */
@@ -37,8 +45,8 @@ struct rdb_stream_item {
     enum rdb_stream_kind kind;
     struct stream_id id; /* For the head and for a group: the last id. */
     struct slice bytes;  /* The value of an entry (storage/format/stream.h), or a name. */
-    uint64_t
-        count; /* Entries added, entries read by a group, deliveries, or a producer's records. */
+    /* Entries added, entries read by a group, deliveries, or a producer's records. */
+    uint64_t count;
     struct stream_id deleted;
     int64_t time_ms, active_ms;
     struct stream_settings settings;
@@ -47,11 +55,12 @@ struct rdb_stream_item {
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
 
-/* To initialize, set the first two fields and zero the rest. */
+/* To initialize, set the first three fields and zero the rest. */
 struct rdb_stream {
     struct rdb_reader *reader; /* A started reader whose type is KEY_STREAM. */
     struct buf *index;         /* The caller's buffer for the pending entries of one group. */
-    bool has_head, is_in_group, has_settings, is_over;
+    bool is_copy;              /* The payload comes from another shard. */
+    bool has_head, is_in_group, has_settings, has_counters, is_over;
     /* Within a pack. */
     struct stream_id base;
     struct rdb_pack fields;
@@ -61,7 +70,7 @@ struct rdb_stream {
     /* After the head. */
     struct slice groups; /* The range after the head. */
     uint64_t groups_left, consumers_left, owned_left, released_left, unowned_count;
-    uint64_t producers_left, records_left;
+    uint64_t producers_left, records_left, deliveries_left;
 };
 
 /* Like rdb_read(). Entry ids ascend, and each pending entry has one consumer or is released. Names may repeat. */

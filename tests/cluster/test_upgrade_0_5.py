@@ -115,6 +115,19 @@ class Sharded(RollingUpgrade):
                 self.expect_transactions()
             load.check(nodes)
 
+    def test_a_stream_with_a_delivery_index_is_renamed_between_the_releases(self):
+        new, old, _ = self.start([0], TODAY, RELEASE_0_5, RELEASE_0_5)
+        self.lead(new, old)
+        lines = "XADD KEY 1 f v, XADD KEY 2 f v, XGROUP CREATE KEY g 0, XREADGROUP GROUP g c CLAIM 0 STREAMS KEY >, XCLAIM KEY g c 0 2 1"
+        wait_until("both shards support the index", lambda: all(new.call("SETBIT", key, release_data.FAR_BIT, 1) < 2 for key in "ab"), 60)
+        for source, target in "ab", "ba":
+            with new.client(60) as client:
+                client.call("DEL", source, target)
+                for line in lines.replace("KEY", source).split(","):
+                    client.call(*line.split())
+                client.call("RENAME", source, target)
+                self.assertEqual([2, b"1-0", b"2-0", [[b"c", b"2"]]], client.call("XPENDING", target, "g"))
+
     def test_a_scan_beside_a_write_is_rejected_before_anything_is_written(self):
         new, old, _ = self.start([0], TODAY, RELEASE_0_5, RELEASE_0_5)
         self.lead(new, old)

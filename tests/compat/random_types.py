@@ -369,7 +369,6 @@ class Family:
     """The commands of a grammar. `fill` is the command that adds elements, and `element` makes its words for a number."""
 
     OTHERS = [line.split() for line in (b"SET STRING 1", b"RPUSH LIST 3 1 2", b"SADD SET 1 2 5", b"ZADD ZSET 0 1", b"HSET HASH 1 2")]
-    KEY_LINES = KEYS.strip().splitlines()
 
     def __init__(self, title, grammar, fill, element):
         self.name, self.fill, self.element = title, fill, element
@@ -387,7 +386,7 @@ class Family:
         return commands
 
     def make(self, rng):
-        line = rng.choice(self.KEY_LINES if rng.random() < 0.04 else self.lines)
+        line = rng.choice(KEYS.strip().splitlines() if rng.random() < 0.04 else self.lines)
         words = expand(rng, self.size, line)
         if rng.random() >= 0.08 or line.startswith("!"):
             return words
@@ -414,12 +413,6 @@ class Claims(Streams):
 
     def begin(self, rng, number):
         return [*super().begin(rng, number), *(encode(["XNACK", key, "G", "FAIL", "IDS", 1, 1]) for key in "ab")]
-
-
-class ClaimsAcrossShards(Claims):
-    """A stream reaches another shard as a DUMP, which lacks the order within a millisecond. A test of its own has that."""
-
-    KEY_LINES = [line for line in Claims.KEY_LINES if not line.startswith(("RENAME", "COPY", "MOVE"))]
 
 
 class Producers(Family):

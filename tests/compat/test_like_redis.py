@@ -393,20 +393,24 @@ class LikeRedis(unittest.TestCase):
         self.compare(Redis("8.8"), 10, random_types.OF_8_8)
 
     def test_options_of_redis_8_across_shards_and_in_chunks(self):
-        families = [random_types.ClaimsAcrossShards("claims", random_types.CLAIMS, None, None),
-                    *(one for one in random_types.OF_8_8 + random_types.OF_8 if one.name in ("producers", "options"))]
+        families = [*random_types.OF_8_8, *(one for one in random_types.OF_8 if one.name == "options")]
         self.compare(Redis("8.8"), 4, families, is_split=True, string_chunk_size=3)
 
-    def test_a_stream_from_another_shard_is_claimed_like_a_restored_one(self):
-        lines = """FLUSHALL, XADD a 1 f v, XADD a 2 f v, XADD a 3 f v, XADD a 4 f v, XADD a 5 f v, XGROUP CREATE a G 0,
-            XREADGROUP GROUP G C STREAMS a >, XNACK a G FAIL IDS 1 5, XCLAIM a G D 0 4 IDLE 9000000, XCLAIM a G D 0 3 1 2"""
-        with Redis("8.8") as redis, ShardedCluster(1, 3, [0], **PATIENT) as cluster, \
-                contextlib.closing(Both(redis, cluster.nodes[0], 3, likeness.same)) as both, harness.Client(redis.port) as theirs:
-            for command in "RENAME", "COPY":
-                both.exchange([line.encode().split() for line in lines.split(",")])
-                theirs.call("RESTORE", "b", 0, theirs.call("DUMP", "a"))
-                cluster.nodes[0].call(command, "a", "b")
-                both.exchange([b"XINFO STREAM b FULL".split(), b"XREADGROUP GROUP G D CLAIM 0 STREAMS b >".split()])
+    def test_a_stream_keeps_its_order_of_claims_in_another_shard(self):
+        """Group G has a released entry, H has none, and I has no index. The keys a and b are in different shards."""
+        lines = ["FLUSHALL", *(f"XADD a {n} f v" for n in range(1, 9))]
+        for group in "GHI":
+            lines += [f"XGROUP CREATE a {group} 0", f"XREADGROUP GROUP {group} C STREAMS a >"]
+        lines += ["XNACK a G FAIL IDS 1 8", "XREADGROUP GROUP H C CLAIM 900000 STREAMS a >"]
+        for group in "GH":
+            lines += [f"XCLAIM a {group} D 0 6 7 4 IDLE 9000000", f"XCLAIM a {group} D 0 3 1 5 2"]
+        ways = (["RENAME a b"], "b"), (["COPY a b"], "b"), (["MOVE a 1", "SELECT 1"], "a"), (["SWAPDB 0 1", "SELECT 1"], "a")
+        with Redis("8.8") as redis, ShardedCluster(1, 3, [0], **PATIENT) as cluster:
+            cluster.run("MOVE", 1, 1)
+            for commands, key in ways:
+                claims = [f"XREADGROUP GROUP {group} E CLAIM 0 STREAMS {key} >" for group in "GHI"]
+                with self.subTest(commands[0]), contextlib.closing(Both(redis, cluster.nodes[0], 3, likeness.same)) as both:
+                    both.exchange([line.encode().split() for line in lines + commands + claims])
 
     def test_options_of_valkey(self):
         lines = """HSETEX h XX FIELDS 1 a 1, EXISTS h, HSETEX h NX FIELDS 1 a 2, HSETEX h nx FIELDS 1 b 3, HSETEX h NX XX FIELDS 1 a 4,

@@ -182,7 +182,7 @@ static void trace_bytes(struct buf *trace, struct slice bytes)
 
 static void trace_stream(struct buf *trace, struct rdb_reader *reader)
 {
-    struct rdb_stream stream = {.reader = reader, .index = &(struct buf){0}};
+    struct rdb_stream stream = {.reader = reader, .index = &(struct buf){0}, .is_copy = true};
     for (struct rdb_stream_item item; rdb_stream_read(&stream, &item);) {
         const uint64_t parts[] = {item.kind, item.id.ms, item.id.sequence, item.count,
                                   (uint64_t)item.time_ms};

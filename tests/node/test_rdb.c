@@ -3,6 +3,7 @@
 #include "node/types/rdb.h"
 
 #include "node/types/rdb_function.h"
+#include "node/types/rdb_stream.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
@@ -254,4 +255,47 @@ TEST(rdb, a_sparse_string_is_restored_only_if_all_of_it_is_valid)
     EXPECT_TEXT(fixture_say(&fixture, "GETRANGE k 0 0"), "$1\r\na\r\n");
     assert_true(strncmp(fixture_say(&fixture, "DUMP k"), "$42\r\n", 5) == 0);
     fixture_close(&fixture);
+}
+
+/* Returns the last item of an empty stream whose payload ends with @trailer, and the reader's @status. */
+static struct rdb_stream_item last_stream_item(struct slice trailer, bool is_copy,
+                                               enum rdb_status *status)
+{
+    struct buf bufs[4] = {0};
+    const struct rdb_scratch room = {.name = &bufs[0], .value = &bufs[1], .size_max = KIB};
+    struct rdb_stream_writer writer = {.to = {.out = &bufs[2], .room = &room}};
+    struct rdb_stream_item last = {0};
+    rdb_stream_write_begin(&writer, 0, true);
+    rdb_stream_write_head(&writer, 0, (struct stream_id){0}, &last);
+    rdb_stream_write_count(&writer, 0);
+    buf_append(writer.to.out, trailer.data, trailer.size);
+    rdb_stream_write_end(&writer);
+
+    struct rdb_value value;
+    struct rdb_reader reader;
+    struct rdb_stream stream = {.reader = &reader, .index = &bufs[3], .is_copy = is_copy};
+    assert_true(rdb_payload_open(buf_slice(writer.to.out), &room, &value));
+    rdb_read_begin(&reader, &value, &room);
+    for (struct rdb_stream_item item; rdb_stream_read(&stream, &item);) last = item;
+    *status = reader.status;
+    for (uint32_t i = 0; i < sizeof bufs / sizeof bufs[0]; i++) buf_close(&bufs[i]);
+    return last;
+}
+
+TEST(rdb, only_a_copy_of_a_stream_has_delivery_indexes)
+{
+    static const uint8_t index[3 + STREAM_ID_SIZE] = {1, 'g', 1, [10] = 7}; /* It lists 7-0. */
+    enum rdb_status status;
+    const struct rdb_stream_item item = last_stream_item(slice_of(index, sizeof index), true,
+                                                         &status);
+    EXPECT_EQ(status, RDB_OK);
+    EXPECT_EQ(item.kind, RDB_STREAM_DELIVERY);
+    EXPECT_EQ(item.id.ms, 7);
+
+    for (uint32_t size = 1; size < sizeof index; size++) {
+        (void)last_stream_item(slice_of(index, size), true, &status);
+        EXPECT_EQ(status, RDB_BAD);
+        EXPECT_EQ(last_stream_item(slice_of(index, size), false, &status).kind, RDB_STREAM_HEAD);
+        EXPECT_EQ(status, RDB_OK);
+    }
 }

@@ -19,17 +19,17 @@ static void charge_work(void *eval, uint64_t size)
     task_work(eval, 1 + size / WORK_RDB_BYTES_PER_UNIT);
 }
 
-/* In a payload, the expiry of a field is a Unix time. A copy between shards must keep a relative TTL independent of
- * the wall clocks, so it has twice the time that is left, or twice the Unix time plus 1. The time that is left counts
- * from the shard's time: from that of a job, which may be in the past, the copy would expire early. */
-static bool is_copy(const struct eval *eval)
+bool cmd_dump_is_copy(const struct eval *eval)
 {
     return eval->write_set != NULL && eval->write_set->is_copying;
 }
 
+/* In a payload, the expiry of a field is a Unix time. A copy between shards must keep a relative TTL independent of
+ * the wall clocks, so it has twice the time that is left, or twice the Unix time plus 1. The time that is left counts
+ * from the shard's time: from that of a job, which may be in the past, the copy would expire early. */
 static struct moment now_for_ttls(const struct eval *eval)
 {
-    return is_copy(eval) ? eval->shard->now : eval_now(eval);
+    return cmd_dump_is_copy(eval) ? eval->shard->now : eval_now(eval);
 }
 
 static uint64_t encode_expiry(const struct eval *eval, struct moment now, uint64_t expiry)
@@ -37,14 +37,14 @@ static uint64_t encode_expiry(const struct eval *eval, struct moment now, uint64
     if (expiry == 0) return 0;
     const uint64_t left_ms = (uint64_t)moment_left(now, expiry);
     const uint64_t unix_ms = now.wall_ms + left_ms;
-    if (!is_copy(eval)) return unix_ms;
+    if (!cmd_dump_is_copy(eval)) return unix_ms;
     if ((expiry & EXPIRY_WALL) == 0) return (int64_t)left_ms > 0 ? 2 * left_ms : 2;
     return unix_ms < INT64_MAX / 2 ? 2 * unix_ms + 1 : INT64_MAX;
 }
 
 static uint64_t decode_expiry(struct eval *eval, uint64_t number)
 {
-    if (!is_copy(eval)) return eval_expiry_at(eval, number);
+    if (!cmd_dump_is_copy(eval)) return eval_expiry_at(eval, number);
     const struct moment now = now_for_ttls(eval);
     if (number % 2 == 0) return now.log_ms + number / 2;
     /* The field is alive by the clock of its owner, which may be behind. */
@@ -76,7 +76,7 @@ static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
 {
     struct collection *collection = collection_open(eval, eval->args[1], writer->type);
     const uint64_t count = collection_count(collection);
-    const struct moment now = is_copy(eval) ? eval->shard->now : eval->now;
+    const struct moment now = cmd_dump_is_copy(eval) ? eval->shard->now : eval->now;
     struct element element;
     if (count == 0) return false;
     if (type_table[writer->type].has_expiry)

@@ -7,6 +7,8 @@
 
 #define DUMP_BAD_FORMAT "ERR Bad data format"
 
+/* True if the payload travels between shards, and no client sees it. */
+bool cmd_dump_is_copy(const struct eval *eval);
 /* Checks that a payload may grow to @size bytes. */
 void cmd_dump_check_size(struct eval *eval, uint64_t size);
 /* Aborts the task if @reader stopped because of an error. */

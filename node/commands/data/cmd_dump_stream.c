@@ -104,6 +104,38 @@ static void dump_producers(const struct rdb_stream_writer *writer, const struct 
                                                        .counters = dedup->counters});
 }
 
+/* RESTORE orders the deliveries of one millisecond by id. This lists each millisecond's deliveries from the first
+ * that is out of that order. Released entries have their own list. */
+static void dump_index(const struct rdb_stream_writer *writer, const struct group *group,
+                       struct buf *ids)
+{
+    struct stream_groups_deliveries deliveries = stream_groups_deliveries(group);
+    struct pending before = {.is.delivered_ms = STREAM_NEVER};
+    bool is_listed = false;
+    ids->size = 0;
+    for (struct pending pending; stream_groups_next_delivery(&deliveries, &pending);
+         before = pending) {
+        is_listed = !stream_groups_is_released(&pending) &&
+                    pending.is.delivered_ms == before.is.delivered_ms &&
+                    (is_listed || stream_id_compare(pending.id, before.id) < 0);
+        if (is_listed) stream_id_put(buf_extend(ids, STREAM_ID_SIZE), pending.id);
+    }
+    write_item(group->stream->eval, writer,
+               &(struct rdb_stream_item){.kind = RDB_STREAM_INDEX,
+                                         .bytes = group->name,
+                                         .count = ids->size / STREAM_ID_SIZE});
+    task_append(group->stream->eval, writer->to.out, buf_slice(ids));
+}
+
+static void dump_indexes(const struct rdb_stream_writer *writer, const struct entries *stream)
+{
+    struct buf *ids = task_buf(stream->eval);
+    struct collection_raw_walk *walk = stream_groups_walk(stream, NULL);
+    for (struct group group; stream_groups_next(stream, walk, &group);) {
+        if (group.has_index) dump_index(writer, &group, ids);
+    }
+}
+
 static bool has_released_entries(const struct entries *stream)
 {
     struct collection_raw_walk *walk = stream_groups_walk(stream, NULL);
@@ -141,6 +173,7 @@ void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
     rdb_stream_write_count(&writer, group_count);
     while (stream_groups_next(&stream, groups, &group)) dump_group(&writer, &group);
     if (writer.is_extended) dump_producers(&writer, &dedup);
+    if (cmd_dump_is_copy(eval)) dump_indexes(&writer, &stream);
     rdb_stream_write_end(&writer);
 }
 
@@ -206,6 +239,23 @@ static void restore_producer_item(struct restore_state *to, const struct rdb_str
     }
 }
 
+/* If this shard has a member that is too old for an index, ids decide the order of deliveries. */
+static void restore_index(struct restore_state *to, const struct rdb_stream_item *item)
+{
+    struct eval *eval = to->stream.eval;
+    if (!stream_groups_find(&to->stream, task_copy(eval, item->bytes), &to->group))
+        task_fail(eval, DUMP_BAD_FORMAT);
+    if (stream_entries_may_extend(eval)) stream_groups_index(&to->group);
+}
+
+static void restore_delivery(const struct restore_state *to, struct stream_id id)
+{
+    struct pending pending;
+    if (!stream_groups_find_pending(&to->group, id, &pending))
+        task_fail(to->stream.eval, DUMP_BAD_FORMAT);
+    stream_groups_assign(&to->group, &pending, pending.is);
+}
+
 static void restore_item(struct restore_state *to, const struct rdb_stream_item *item)
 {
     const struct entries *stream = &to->stream;
@@ -239,6 +289,8 @@ static void restore_item(struct restore_state *to, const struct rdb_stream_item 
         stream_groups_index(&to->group);
         stream_groups_release(&to->group, &pending, item->count);
         break;
+    case RDB_STREAM_INDEX: restore_index(to, item); break;
+    case RDB_STREAM_DELIVERY: restore_delivery(to, item->id); break;
     default: restore_producer_item(to, item);
     }
 }
@@ -246,7 +298,8 @@ static void restore_item(struct restore_state *to, const struct rdb_stream_item 
 void cmd_dump_restore_stream(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms,
                              bool has_passed)
 {
-    struct rdb_stream from = {.reader = reader, .index = task_buf(eval)};
+    struct rdb_stream from = {
+        .reader = reader, .index = task_buf(eval), .is_copy = cmd_dump_is_copy(eval)};
     struct restore_state to = {.is_old = rdb_stream_is_old(reader)};
     struct rdb_stream_item item;
     if (!has_passed) {
