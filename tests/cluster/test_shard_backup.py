@@ -21,7 +21,7 @@ from sharding import ShardedCluster
 from test_archive import rfc3339
 from test_backup import WORDS, recover
 from test_disk_full import fill_more, refused
-from test_upgrade import RELEASE_0_2
+from test_upgrade import RELEASE_0_2, addresses
 
 OPTIONS = {**harness.SMALL, "retention": "256mb", "election_timeout": ELECTION_MS, "park": 30000}
 # An archive and a backup with key:0 to key:29 in database 0, which is split over shards 0 and 1.
@@ -143,6 +143,21 @@ class Files(ShardTest):
                 self.assert_chain(new)
                 wait_until("the restored migration ends", lambda: new.kvctl("database", "merge", "0", "1", timeout=PATIENCE).returncode == 0, PATIENCE)
                 self.assertEqual([3000 + len(CHAIN)], write(new, ("DBSIZE",)))
+
+    def test_a_backup_says_that_it_retries_after_a_shard_was_added(self):
+        cluster = self.start("ADD")
+        write(cluster, *(("SET", n, os.urandom(60_000)) for n in range(60)))
+        command = [os.path.join(harness.BIN, "kvctl"), "--nodes", addresses(cluster.nodes), "backup", "save", "-"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as save:
+            self.addCleanup(save.kill)
+            first = save.stdout.read(1)  # The first cut is taken, and the full pipe blocks the rest.
+            reshard(cluster, "ADD")
+            rest, errors = save.communicate(timeout=PATIENCE)
+        self.assertEqual(0, save.returncode, errors)
+        self.assertIn(b"retrying with newer snapshots (shard 2 was added during the backup)", errors)
+        self.file.write_bytes(first + rest)
+        facts = kvctl("backup", "verify", self.file)
+        self.assertEqual((3, 60), (facts["shards"], facts["keys"]))
 
     def test_a_flush_is_undone_by_time_or_by_revisions(self):
         cluster = self.start("ADD", "SPLIT 0")

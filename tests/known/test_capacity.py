@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """Known issues of memory and disk space: needless OOM and NOSPACE errors, and misleading figures."""
 
+import errno
 import random
 import shutil
+import time
 from pathlib import Path
 
 from known import PATIENCE, Case, ask, expected_failure, harness
@@ -60,6 +62,22 @@ class FullDisk(Case):
         faults.disarm()
         with expected_failure("whose outcome must be written first"):
             self.assertIsInstance(ask(client, "STRLEN", "{a}"), int)
+
+    def test_an_expired_key_stays_readable_behind_a_write_without_a_quorum(self):
+        cluster = self.cluster(3, start=False, segment_size="1mb")
+        faults = {node: faultio.Faults(node) for node in cluster.nodes}
+        for node in cluster.nodes:
+            node.environment = faults[node].environment
+        client = self.connect(cluster.start().leader())
+        full, down = cluster.followers()
+        client.call("SET", "short", 1, "PX", 3000)
+
+        faults[full].arm(faultio.TAKE, faultio.ERROR_EVER, error=errno.ENOSPC)
+        down.pause()
+        self.assertRegex(ask(client, "SET", "large", random.randbytes(4_000_000)), "^UNCERTAIN")
+        time.sleep(3)
+        with expected_failure("NOSPACE"):
+            self.assertIsNone(ask(client, "GET", "short"))
 
 
 if __name__ == "__main__":
