@@ -129,11 +129,12 @@ struct shard {
     uint64_t transfer_target;
     uint64_t
         yielded_term; /* In which an operator last asked this replica to transfer leadership. */
-    uint64_t read_awaited; /* The last quorum check that a reply waits for. */
-    uint64_t swap_number;  /* The newest batch that may have a SWAPDB. */
-    uint64_t acl_number;   /* The newest batch with an ACL change; 0: it is applied. */
-    uint64_t acl_turn;     /* No further ACL change is evaluated before this iteration. */
-    uint64_t large_number; /* The batch that waited an iteration because it is large. */
+    uint64_t read_awaited;   /* The last quorum check that a reply waits for. */
+    uint64_t swap_number;    /* The newest batch that may have a SWAPDB. */
+    uint64_t acl_number;     /* The newest batch with an ACL change; 0: it is applied. */
+    uint64_t acl_turn;       /* No further ACL change is evaluated before this iteration. */
+    uint64_t large_number;   /* The batch that waited an iteration because it is large. */
+    uint64_t refused_number; /* The last batch that the log had no room for. */
     /* The newest batch with internal keys, which commands read only from the applied state. */
     uint64_t own_number;
     uint64_t transfer_until_ms; /* The deadline of the transfer. */

@@ -188,6 +188,20 @@ TEST(twopc_time, time_from_another_shard_survives_a_failover_and_a_migration)
     scenario_end(sim);
 }
 
+TEST(twopc_time, script_that_a_full_shard_rejects_logs_nothing_there)
+{
+    struct sim *sim = begin(71);
+    set_ahead(sim, COORDINATOR, 60000);
+    fill_disks(sim, PARTICIPANT, 'p');
+    const uint64_t index = last_index(sim, PARTICIPANT);
+    for (uint32_t i = 0; i < 20; i++)
+        EXPECT_EQ(advance_of(sim, "EVAL \"" NOW "redis.pcall('del', 'p') "
+                                  "return redis.call('incr', 'c')\" 1 c"),
+                  i + 1);
+    EXPECT_EQ(last_index(sim, PARTICIPANT), index);
+    end_with_space(sim, PARTICIPANT);
+}
+
 TEST(twopc_time, wrong_clock_does_not_stop_the_time_of_other_shards)
 {
     struct sim *sim = begin(69);

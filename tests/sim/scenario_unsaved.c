@@ -3,6 +3,7 @@
 #include "node/session/sessions.h"
 #include "raft/floor.h"
 #include "storage/ballot.h"
+#include "storage/format/reserved.h"
 #include "storage/store_ballot.h"
 #include "storage/store_disk.h"
 #include "storage/store_inner.h"
@@ -197,6 +198,33 @@ TEST(unsaved, a_leader_that_cannot_store_a_committed_entry_hands_over)
     leader_of(sim, 0)->full_ms = UINT64_MAX; /* The disk fills before the usual transfer. */
     (void)block_logs(sim, 1);
     for (uint32_t i = 0; i < 3; i++) EXPECT_TEXT(sim_ask(sim, i, 2000, "GET live"), ONE(1));
+    EXPECT_TRUE(sim_leader(sim) != leader);
+    EXPECT_TEXT(sim_ask(sim, leader, 2000, "SET live 2"), OK_REPLY);
+    end_blocked(sim);
+}
+
+TEST(unsaved, a_leader_whose_open_batch_has_no_space_hands_over)
+{
+    struct sim *sim = begin_live(3);
+    const uint32_t leader = sim_leader(sim);
+    struct shard *shard = leader_of(sim, 0);
+    shard->full_ms = UINT64_MAX; /* No follower can take over yet. */
+    sim->nodes[leader].disk.capacity = 0;
+    for (uint32_t i = 0; !store_nospace(shard->store); i++) {
+        EXPECT_LT(i, 200);
+        (void)sim_ask(sim, leader, 500, "SET live 1");
+    }
+
+    /* Clients cannot fill the log this far. */
+    static const char key[] = RESERVED_PREFIX "filler";
+    static const uint8_t value[KIB];
+    while (batches_open_size(&shard->batches) < store_room(shard->store))
+        shard_put_own(shard, slice_of(key, sizeof key - 1), slice_of(value, sizeof value));
+    sim_run_for(sim, 1000);
+    EXPECT_TRUE(!batches_open_empty(&shard->batches) && shard->batches.in_flight_count == 0);
+
+    shard->full_ms = 0;
+    sim_run_for(sim, 1000);
     EXPECT_TRUE(sim_leader(sim) != leader);
     EXPECT_TEXT(sim_ask(sim, leader, 2000, "SET live 2"), OK_REPLY);
     end_blocked(sim);

@@ -334,6 +334,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     struct buf *record = batches_seal(batches, &is_given);
     const enum err err = replica_submit(shard->replica, record, is_given,
                                         jobs_stamp_ms(&shard->jobs, shard->now), now_ms, &index);
+    if (err == ERR_FULL) shard->refused_number = batches->open->number;
     if (err != OK)
         return; /* Too much uncommitted, or not the leader any more: shard_begin sees to that. */
     batches_launch(batches, index);
@@ -667,6 +668,15 @@ static COLD void hand_over_when_full(struct shard *shard, uint64_t now_ms)
     shard_want_transfer(shard, target, now_ms);
 }
 
+/* A batch for which this disk has no space would keep the leadership here. It is dropped with the leadership. */
+static bool is_log_settled(const struct shard *shard)
+{
+    const struct batches *batches = &shard->batches;
+    return batches->in_flight_count == 0 &&
+           (batches_open_empty(batches) ||
+            (shard->refused_number == batches->open->number && store_nospace(shard->store)));
+}
+
 static COLD void transfer(struct shard *shard, uint64_t now_ms)
 {
     if (now_ms >= shard->transfer_until_ms) {
@@ -676,7 +686,7 @@ static COLD void transfer(struct shard *shard, uint64_t now_ms)
         return;
     }
     if (replica_transferring(shard->replica)) return;
-    if (!batches_open_empty(&shard->batches) || shard->batches.in_flight_count > 0) return;
+    if (!is_log_settled(shard)) return;
     if (replica_read_confirmed(shard->replica) < shard->read_awaited) return;
     const enum err err = replica_transfer(shard->replica, shard->transfer_target, now_ms);
     if (err == OK || err == ERR_AGAIN) return;

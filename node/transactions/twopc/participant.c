@@ -445,7 +445,8 @@ static void run_job(struct eval *job)
         write_set->growth.drains_full |= (operation.flags & OPERATION_DRAINS) != 0;
         write_set_put_intent(write_set, &participant->entry.id, &participant->record);
         flushes_begin_grace(job, eval_job_of(&write_set->whole)->flushes);
-        script_time_raise(job->shard, operation.number);
+        /* Without an intent, the script has used no key here, and the log may have no room. */
+        if (participant->record.size > 0) script_time_raise(job->shard, operation.number);
     }
     participant->needs_floor = job->shard->unsaved.relied_count != relied_count;
     vote(participant, job);
