@@ -638,4 +638,32 @@ MUTANTS = [
         "",
         ["scenarios slow_searches.a_transaction_opens_its_snapshot_after"],
     ),
+    (
+        "full disk: a participant without an intent logs the time of a script",
+        "node/transactions/twopc/participant.c",
+        "if (participant->record.size > 0) script_time_raise(",
+        "script_time_raise(",
+        ["scenarios twopc_time.script_that_a_full_shard_rejects"],
+    ),
+    (
+        "full disk: a transfer waits for a batch that has no space",
+        "node/engine/run/shard_run.c",
+        "    if (err == ERR_FULL) shard->refused_number = batches->open->number;\n",
+        "",
+        ["scenarios unsaved.a_leader_whose_open_batch"],
+    ),
+    (
+        "sharding: global changes wait for a shard without replicas",
+        "node/sharding/global/global_sync.c",
+        "return map->shards[shard].replica_count > 0;",
+        "return map->shards[shard].state != SHARD_ABSENT;",
+        ["scenarios control.a_new_shard_that_waits_for_nodes"],
+    ),
+    (
+        "sharding: a new shard lowers the number of connected replicas",
+        "node/replication/role.c",
+        " || entry->state == SHARD_CREATING) continue;",
+        ") continue;",
+        ["scenarios control.a_new_shard_that_waits_for_nodes"],
+    ),
 ]

@@ -44,7 +44,7 @@ static uint32_t fewest_followers(const struct core *core)
     for (uint32_t shard = 1; map != NULL && shard < SHARDS_MAX; shard++) {
         const struct shard_entry *entry = &map->shards[shard];
         uint32_t count = 0;
-        if (entry->state == SHARD_ABSENT) continue;
+        if (entry->state == SHARD_ABSENT || entry->state == SHARD_CREATING) continue;
         /* Applications remember the number, so a replica that is being moved counts once. */
         for (uint32_t i = 0; i < entry->replica_count; i++) {
             count += entry->members[i].state == SHARD_REPLICA_VOTER &&

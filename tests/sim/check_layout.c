@@ -103,9 +103,11 @@ static const char *check_cluster(struct sim *sim, uint32_t *id)
 /* The workload may have filled the index after a new shard was accepted. Only an operator can end that wait. */
 static void cancel_without_room(struct sim *sim)
 {
-    if (sim->nodes[0].config.max_index_memory != 0 &&
-        strstr(sim_ask(sim, 0, 1000, "KV.SHARD LIST"), "and have room") != NULL)
-        (void)sim_ask(sim, 0, 1000, "KV.SHARD CANCEL"); /* The next check shows the outcome. */
+    if (sim->nodes[0].config.max_index_memory == 0 ||
+        strstr(sim_ask(sim, 0, 1000, "KV.SHARD LIST"), "and have room") == NULL)
+        return;
+    sim->reshard.has_canceled = true;
+    (void)sim_ask(sim, 0, 1000, "KV.SHARD CANCEL"); /* The next check shows the outcome. */
 }
 
 void check_layout(struct sim *sim)

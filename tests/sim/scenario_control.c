@@ -176,3 +176,32 @@ TEST(control, the_first_shard_spans_zones)
     EXPECT_TRUE(sim_core(sim, 1, 4)->host.has_directory);
     scenario_end(sim);
 }
+
+static bool awaits_nodes(struct sim *sim)
+{
+    const struct shard_map *map = sim_shard_map(sim);
+    return map != NULL && map->shards[2].state == SHARD_CREATING &&
+           map->shards[2].replica_count == 0;
+}
+
+TEST(control, a_new_shard_that_waits_for_nodes_does_not_affect_clients)
+{
+    struct sim *sim = scenario_shard_begin(3, 2, 77);
+    const uint32_t leader = sim_leader(sim);
+    const uint32_t down = (leader + 1) % 3;
+    const uint64_t id = scenario_shard_submit(sim, "ADD REPLICAS n1,n2,n3");
+    sim_crash(sim, down, false);
+    EXPECT_TRUE(sim_run_until_true(sim, 2 * SCENARIO_OPERATION_MS, awaits_nodes));
+    sim_run_for(sim, 2000);
+
+    EXPECT_TEXT(sim_ask(sim, leader, 500, "ACL SETUSER late on nopass +@all"), "+OK\r\n");
+    EXPECT_NE(strstr(sim_ask(sim, leader, 500, "INFO replication"), "connected_slaves:1"), NULL);
+
+    sim_restart_later(sim, down, 1);
+    scenario_shard_wait(sim, id);
+    struct sim_session *client = scenario_connect(sim, leader);
+    EXPECT_TEXT(scenario_call(client, "KV.ROUTE 2"), "+OK\r\n");
+    EXPECT_TEXT(scenario_call(client, "AUTH late any"), "+OK\r\n");
+    sim_session_close(client);
+    scenario_end(sim);
+}

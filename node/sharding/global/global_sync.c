@@ -13,11 +13,12 @@
 #define CHECK_MS 500u
 #define REPEAT_MS 60000u /* The digest misses a key that is added and removed between two checks. */
 
+/* A new shard can wait indefinitely for nodes with room. Its first copy then has all earlier changes. */
 static bool needs_copy(const struct shard_map *map, uint32_t shard)
 {
     if (map->shards[shard].state == SHARD_REMOVING)
         return memchr(map->owners, (int)shard, sizeof map->owners) != NULL;
-    return map->shards[shard].state != SHARD_ABSENT;
+    return map->shards[shard].replica_count > 0;
 }
 
 bool global_is_synced(struct core *core, uint32_t shard)
