@@ -22,6 +22,7 @@ struct mixed_sweep {
     struct mixed_op *op;
     struct buf keys;
     uint64_t key_count;
+    uint64_t asked_ms;
 };
 
 void mixed_sweep_configure(struct sim_node *node)
@@ -55,6 +56,7 @@ static void ask(struct mixed_sweep *sweep, uint32_t node, const char *line)
         return;
     }
     sim_note(session->sim, "sweep: %s to n%u%s", line, node + 1, reconnects ? ", reconnected" : "");
+    sweep->asked_ms = mixed_now_ms(sweep->client.mixed);
     sweep->pending_count = sweep->uses_multi && sweep->masters != 0 ? 2 : 0;
     sim_session_send(session, sweep->pending_count > 0 ? "MULTI\r\n%s\r\nEXEC" : "%s", line);
     sim_session_wake_in(sweep->sessions[0], MIXED_WAIT_MS);
@@ -149,6 +151,16 @@ static void give_up(struct mixed_sweep *sweep, enum mixed_anomaly_kind kind, str
     abandon(sweep);
 }
 
+/* Whatever delays another client's scan delays this one too, within the same limit. */
+static bool may_wait_longer(struct mixed_sweep *sweep)
+{
+    struct mixed *mixed = sweep->client.mixed;
+    mixed_cause_collect(mixed, sweep->op);
+    return !sweep->op->causes.has_outage &&
+           mixed_now_ms(mixed) - sweep->asked_ms < mixed_client_patience_ms(mixed) &&
+           MIXED_IS_EXEMPT(mixed, ANOMALY_DELAY, .op = sweep->op);
+}
+
 /* Returns the reply to the command, or NULL if it has not arrived. */
 static const struct resp_node *receive(struct mixed_sweep *sweep)
 {
@@ -169,6 +181,8 @@ static void wake(struct sim_session *session, bool is_timer)
     struct mixed_sweep *sweep = session->context;
     if (is_timer && sweep->asked == NULL) {
         if (!sweep->client.mixed->is_stopping) begin(sweep);
+    } else if (is_timer && may_wait_longer(sweep)) {
+        sim_session_wake_in(sweep->sessions[0], MIXED_WAIT_MS);
     } else if (is_timer || (session == sweep->asked && session->conn == NULL)) {
         sim_session_disconnect(sweep->asked);
         give_up(sweep, is_timer ? ANOMALY_TIMEOUT : ANOMALY_DISCONNECT, slice_text("no reply"));
