@@ -10,6 +10,7 @@
 #include "node/types/hll.h"
 #include "storage/disk_blocking.h"
 #include "storage/format/compress.h"
+#include "storage/format/reserved.h"
 #include "storage/store_inner.h"
 
 struct check_cache_hits check_cache_verified;
@@ -267,7 +268,8 @@ REDIRECTED(eval_cache_find_value);
 bool __wrap_eval_cache_find_value(const struct eval *eval, const struct keydir_entry *entry,
                                   struct slice *value)
 {
-    check_not_aborted(eval->shard);
+    /* The text of a script is never read from a snapshot, and its own lookup may abort the job. */
+    if (!reserved_key(keydir_entry_key(entry))) check_not_aborted(eval->shard);
     const bool is_hit = __real_eval_cache_find_value(eval, entry, value);
     if (is_hit) check_cache_verified.values += check_cached_value(eval->shard, entry, *value);
     return is_hit;

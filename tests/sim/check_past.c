@@ -98,8 +98,19 @@ static void add_write_set(struct sim_shard *shard, uint64_t position)
     }
 }
 
+/* Keeps the offsets of the feeds valid after @size bytes were inserted at @offset. */
+static void shift_feeds(struct sim *sim, const struct check_past *past, uint64_t offset,
+                        uint64_t size)
+{
+    for (uint32_t i = 0; i < SIM_FEED_CLIENTS; i++) {
+        struct sim_feed_client *client = &sim->feeds.clients[i];
+        if (client->offset > offset && &client->epoch.shard->past == past) client->offset += size;
+    }
+}
+
 /* The extension of a lock is a further change of its large transaction. False if @effect is none. */
-static bool note_extension(struct check_past *past, const struct effect *effect, uint64_t revision)
+static bool note_extension(struct sim *sim, struct check_past *past, const struct effect *effect,
+                           uint64_t revision)
 {
     struct check_past_change next = {0};
     struct buf later = {0};
@@ -110,6 +121,7 @@ static bool note_extension(struct check_past *past, const struct effect *effect,
     buf_append(&later, past->changes.data + past->unrolled, past->changes.size - past->unrolled);
     past->changes.size = past->unrolled;
     add_change(past, *effect, revision, past->commit);
+    shift_feeds(sim, past, past->unrolled, past->changes.size - past->unrolled);
     past->unrolled = past->changes.size;
     buf_append(&past->changes, later.data, later.size);
     buf_close(&later);
@@ -117,10 +129,11 @@ static bool note_extension(struct check_past *past, const struct effect *effect,
 }
 
 /* check_large.h has verified that @effect is the next one of the write set, apart from deletes of internal keys. */
-static void note_rolled(struct check_past *past, const struct effect *effect, uint64_t revision)
+static void note_rolled(struct sim *sim, struct check_past *past, const struct effect *effect,
+                        uint64_t revision)
 {
     struct check_past_change change;
-    if (prewrite_is_record(effect) || note_extension(past, effect, revision)) return;
+    if (prewrite_is_record(effect) || note_extension(sim, past, effect, revision)) return;
     CHECK(check_past_change_at(past, past->unrolled, &change));
     while (!slice_equal(change.effect.key, effect->key) || change.effect.kind != effect->kind) {
         put_u64(past->changes.data + past->unrolled, change.position);
@@ -178,7 +191,7 @@ void check_past_entry(struct sim *sim, struct sim_shard *shard, const struct rec
         if ((effect.flags & EFFECT_FLAG_JOINED) == 0) has_kept = false;
         if (effect.space != 0) continue;
         if ((effect.flags & EFFECT_FLAG_ROLLED) != 0) {
-            note_rolled(past, &effect, revision);
+            note_rolled(sim, past, &effect, revision);
             continue;
         }
         if (!has_kept) effect.flags &= (uint8_t)~EFFECT_FLAG_JOINED;

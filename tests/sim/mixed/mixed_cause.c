@@ -18,6 +18,7 @@
 #define USAGE_REPORT_MS 1000u /* For this long, a shard may act on another's earlier usage. */
 #define HEALTHY_DELAY (5u * SIM_MS)
 #define HEALTHY_DELAY_RARE (20u * SIM_MS)
+#define REPLY_TRAVEL_MS 500u
 #define ALL_SHARDS ((1u << SIM_SHARDS_MAX) - 1)
 
 /* Each time in these structs is when the condition last held; 0: never. */
@@ -336,6 +337,8 @@ static void sample_cut(const struct mixed *mixed, const struct mixed_client *cli
     struct mixed_causes *causes = &op->causes;
     /* A transaction goes straight to the planner, whose lock for a search is paced like a cut. */
     if (causes->cut_ms == 0 && op->wrapper != MIXED_ALONE) causes->cut_ms = mixed_now_ms(mixed);
+    if (causes->cut_ms == 0 && mixed_form_is(op->parts, "kv.range"))
+        causes->cut_ms = mixed_now_ms(mixed); /* It begins with a cut. */
     LIST_EACH(const struct session, session, &core->sessions->all, all) {
         if (session == client->session->conn->handle && causes->cut_ms == 0 &&
             router_search_awaits_cut(session))
@@ -508,6 +511,21 @@ static bool may_have_lost_quorum(const struct mixed *mixed, const struct sim_nod
     return lost_count > (monitor->shards[leader->shard_id].fragile_ms >= since_ms ? 0 : 1);
 }
 
+static bool lacks_quorum_with_space(const struct mixed *mixed)
+{
+    const struct sim *sim = mixed->sim;
+    const struct mixed_monitor *monitor = mixed->monitor;
+    const uint64_t since_ms = before(mixed_now_ms(mixed), REPLY_TRAVEL_MS);
+    /* A full disk counts as a fault of its replica. */
+    for (const struct sim_node *node = sim->nodes; node < sim->nodes + sim->core_count; node++) {
+        if (monitor->cores[node->id].leading_ms >= since_ms &&
+            monitor->shards[node->shard_id].full_disk_ms >= since_ms &&
+            may_have_lost_quorum(mixed, node, since_ms))
+            return true;
+    }
+    return false;
+}
+
 static bool has_outage(const struct mixed *mixed, uint32_t client_node, uint32_t shards,
                        uint64_t since_ms)
 {
@@ -629,6 +647,8 @@ void mixed_cause_collect(struct mixed *mixed, struct mixed_op *op)
     causes->is_reset |= monitor->client_reset_ms[op->node] >= before(op->sent_ms, SAMPLE_MS);
     causes->has_any_outage |= has_outage(mixed, op->node, ALL_SHARDS, since_ms);
     causes->has_slow_reads |= sim_reshard_has_slow_reads(mixed->sim);
+    if (op->answered_ms >= mixed_now_ms(mixed))
+        causes->lacks_quorum_with_space = lacks_quorum_with_space(mixed);
     causes->shards |= shards;
     if (causes->has_any_outage) collect_outages(mixed, op, since_ms);
     for (uint32_t id = 0; id < SIM_SHARDS_MAX; id++) {

@@ -21,12 +21,14 @@ struct mixed_causes {
     uint32_t shards;     /* A bit for each that the operation needs; 0: not yet collected. */
     /* By shard: the shards together with which it would have had an outage. */
     uint8_t outages[SIM_SHARDS_MAX];
-    bool is_reset;         /* A fault has reset a client connection of its node. */
-    bool is_node_faulty;   /* A fault has hit that node itself, or delayed all traffic. */
-    bool has_slow_reads;   /* On any node. */
-    bool has_full_disk;    /* Of a shard that the operation needs. */
+    bool is_reset;       /* A fault has reset a client connection of its node. */
+    bool is_node_faulty; /* A fault has hit that node itself, or delayed all traffic. */
+    bool has_slow_reads; /* On any node. */
+    bool has_full_disk;  /* Of a shard that the operation needs. */
+    /* At the reply, a shard with a full disk had too few healthy replicas for a quorum. */
+    bool lacks_quorum_with_space;
     uint64_t paced_ms;     /* When cuts were last paced in such a shard; 0: never. */
-    uint64_t cut_ms;       /* When the search first waited for a cut; 0: never. */
+    uint64_t cut_ms;       /* When the search or range first waited for a cut; 0: never. */
     bool has_full_index;   /* max-index-memory was reached. */
     uint32_t full_budgets; /* A bit for each database that has reached its budget. */
     /* The watched keys whose slot has moved since WATCH, and those whose shard has got a new leader. */

@@ -347,14 +347,16 @@ static bool searches_over_slow_links(const struct mixed *mixed, const struct mix
 }
 
 /* Over slow links, a cut takes so long that each is followed by the longest pause. From its first request for a cut,
- * a search gets those pauses, plus the usual time. */
+ * a search gets those pauses, plus the usual time. A range needs one cut, after the one that is running. */
 static bool awaits_paced_cut(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     const struct mixed_causes *causes = &anomaly->op->causes;
+    const bool is_range = mixed_form_is(anomaly->op->parts, "kv.range");
+    const uint64_t pauses_ms = (is_range ? 1 : SEARCH_CUTS_MAX) * CUT_PAUSE_MS;
     return causes->cut_ms != 0 && causes->paced_ms >= wait_start_ms(mixed) &&
-           mixed_now_ms(mixed) - causes->cut_ms < SEARCH_CUTS_MAX * CUT_PAUSE_MS + MIXED_WAIT_MS &&
-           searches_over_slow_links(mixed, anomaly->op);
+           mixed_now_ms(mixed) - causes->cut_ms < pauses_ms + MIXED_WAIT_MS &&
+           (is_range || searches_over_slow_links(mixed, anomaly->op));
 }
 
 /* Under such a limit, almost any write discards the snapshots, so a search may need all its attempts. The client's
@@ -393,6 +395,11 @@ static bool writes_to_full_disk(const struct mixed_anomaly *anomaly)
 static bool has_full_disk_in_outage(const struct mixed_anomaly *anomaly)
 {
     return has_full_disk(anomaly) && has_outage(anomaly);
+}
+
+static bool lacks_quorum_with_space(const struct mixed_anomaly *anomaly)
+{
+    return has_full_disk(anomaly) && anomaly->op->causes.lacks_quorum_with_space;
 }
 
 static bool has_full_index(const struct mixed_anomaly *anomaly)
