@@ -542,6 +542,8 @@ static void run_op(struct sim_disk *disk, struct disk_op *op, bool is_pending)
     }
     if (op->kind == DISK_CREATE) {
         op->file = op->result == OK ? handle_add(disk, made, true) : -1;
+        /* The new file has other sectors. A write to an encrypted file may read them. */
+        if (op->result == OK && strcmp(op->name, disk->read_error) == 0) disk->read_error[0] = 0;
     }
 }
 

@@ -263,8 +263,10 @@ static void choose_newcomer(struct sim *sim)
     /* Who was removed may still be there. */
     if (target == UINT32_MAX || found == 0) return;
     if (role_of(members, found, sim, target) != SIM_WISH_OUT) return;
-    /* Its old directory may still be there. */
-    if (below(sim, 2) == 0) sim_machine_wipe(sim, target);
+    /* Its old directory may still be there. If that has a KV.JOIN in flight, it could be admitted after its end, and
+     * the operator would have to replace it. */
+    if (below(sim, 2) == 0 && sim->nodes[target].machine.conn == NULL)
+        sim_machine_wipe(sim, target);
     sim_machine_join(sim, target, 1500);
     begin(sim, SIM_DEED_ADD, target, learns ? SIM_WISH_LEARNER : SIM_WISH_VOTER);
 }
