@@ -153,6 +153,7 @@ class Containers(unittest.TestCase):
         about = json.loads(self.engine.run("docker", "image", "inspect", IMAGE).stdout)[
             0
         ]
+        print(f"the image has {about['Size'] / 1e6:.1f} MB")
         self.assertLess(about["Size"], SIZE_MAX)
         self.assertEqual("7379:7379", about["Config"]["User"])
         version = self.engine.run(
