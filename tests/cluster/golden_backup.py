@@ -24,6 +24,7 @@ def save_sharded(path, release):
                         **golden.OPTIONS | {"max_value": "64mb", "park": PATIENT["park"]}) as cluster:
         cluster.run("GROUP", 0, 1, "list:")
         release_data.fill(cluster.nodes[0], release)
+        cluster.kvctl("compact").check_returncode()
         cluster.kvctl("backup", "save", path, "--recipient", KEYS[0][0]).check_returncode()
 
 

@@ -35,7 +35,20 @@ def rows_of_0_5():
         yield write.split(), read.split(), reply
 
 
-ROWS = {"0.4": [*rows_of_0_4()], "0.5": [*rows_of_0_4(), *rows_of_0_5()]}
+def rows_of_0_6():
+    yield ("BF.MADD", "filter", *NUMBERS), ("BF.MEXISTS", "filter", *NUMBERS), [1] * len(NUMBERS)
+    names = NUMBERS[::-1]
+    yield ("HSET", "ordered", *(word for name in names for word in (name, "v"))), ("HKEYS", "ordered"), names
+
+    for write, read, reply in (
+            ("BF.RESERVE fixed 0.01 2 NONSCALING", "BF.INFO fixed CAPACITY", [2]),
+            ("KV.LOCK mutex 60000 owner", "KV.LOCK mutex 60000 other", None),
+            ("PERSIST mutex", "TTL mutex", -1),
+            ("FT.CONFIG SET DEFAULT_DIALECT 2", "FT.CONFIG GET DEFAULT_DIALECT", [["DEFAULT_DIALECT", b"2"]])):
+        yield write.split(), read.split(), reply
+
+
+ROWS = {"0.4": [*rows_of_0_4()], "0.5": [*rows_of_0_4(), *rows_of_0_5()], "0.6": [*rows_of_0_4(), *rows_of_0_5(), *rows_of_0_6()]}
 
 
 def fill(node, release):
