@@ -73,6 +73,20 @@ MUTANTS = [
         ["test_stream_claims"],
     ),
     (
+        "streams: a copy to another shard omits the delivery indexes",
+        "node/commands/data/cmd_dump_stream.c",
+        "if (group.has_index) dump_index(",
+        "if (false) dump_index(",
+        ["scenarios twopc.renamed_stream"],
+    ),
+    (
+        "streams: a copy from another shard is claimed in the order of its ids",
+        "node/commands/data/cmd_dump_stream.c",
+        "    stream_groups_assign(&to->group, &pending, pending.is);\n",
+        "",
+        ["scenarios twopc.renamed_stream"],
+    ),
+    (
         "streams: readers with different CLAIM times wait as one",
         "node/engine/blocking.c",
         "eval->core->seed + request->claim",

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Users, functions, scripts, options, messages and MONITOR reach every shard. One node avoids leader changes."""
+"""Users, functions, scripts, options, messages and MONITOR reach every shard."""
 
+import json
 import unittest
 
 import harness
-from harness import ReplyError
+from harness import ReplyError, wait_until
 from sharding import ShardedCluster
 
 KEYS = (b"a", b"b")  # One in each shard.
@@ -12,6 +13,8 @@ LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return %d end
 
 
 class GlobalState(unittest.TestCase):
+    """One node avoids leader changes."""
+
     def setUp(self):
         self.cluster = self.enterContext(ShardedCluster(1, shards=1, park="20s"))
         self.client = self.connect()
@@ -104,6 +107,36 @@ class GlobalState(unittest.TestCase):
         for key in KEYS * 2:
             self.client.call("GET", key)
             self.assertRegex(monitor.read(), f'"GET" "{key.decode()}"$')
+
+
+class NewShard(unittest.TestCase):
+    def test_a_shard_that_waits_for_nodes_affects_no_client_and_gets_all_changes(self):
+        with ShardedCluster(3, park="20s") as cluster:
+            leader, _, paused = cluster.nodes
+            cluster.lead(leader, leader)
+
+            def add_before_the_pause_is_noticed():
+                paused.pause()
+                try:
+                    return json.loads(leader.call("KV.SHARD", "ADD", timeout=30))
+                except ReplyError:
+                    paused.resume()
+                    raise
+            added = wait_until("the operation is accepted", add_before_the_pause_is_noticed, 60, 1)
+            wait_until("it waits for nodes", lambda: "too few nodes" in cluster.listing()["operation"]["step"], 60)
+
+            with leader.client(60) as client:
+                self.assertEqual("OK", client.call("ACL", "SETUSER", "late", "on", ">secret", "allkeys", "+@all"))
+                self.assertEqual(b"lib", client.call("FUNCTION", "LOAD", LIBRARY % 1))
+                self.assertIn(b"connected_slaves:1", client.call("INFO", "replication"))
+                self.assertEqual(["OK", 1], client.pipeline([("SET", "a", 1), ("WAIT", 1, 0)]))
+
+            paused.resume()
+            cluster.wait(added)
+            cluster.run("MOVE", 0, 2)
+            with leader.client(60) as client:
+                client.call("AUTH", "late", "secret")
+                self.assertEqual([1, b"1"], [client.call("FCALL", "f", 1, "a"), client.call("GET", "a")])
 
 
 if __name__ == "__main__":

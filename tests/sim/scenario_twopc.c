@@ -164,6 +164,28 @@ TEST(twopc, renamed_key_keeps_its_relative_and_absolute_ttls)
     scenario_end(sim);
 }
 
+/* The deliveries of one XCLAIM have the same time, so only the group's index has their order. */
+TEST(twopc, renamed_stream_keeps_its_order_of_claims)
+{
+    static const char *const setup[] = {"XADD {c}s 1 f v",
+                                        "XADD {c}s 2 f v",
+                                        "XADD {c}s 3 f v",
+                                        "XGROUP CREATE {c}s g 0",
+                                        "XREADGROUP GROUP g first CLAIM 0 STREAMS {c}s >",
+                                        "XCLAIM {c}s g second 0 3 1 2 IDLE 9000",
+                                        "RENAME {c}s {p}s"};
+    static const char *const ids[] = {"3-0", "1-0", "2-0"};
+    struct sim *sim = begin(26);
+    struct sim_session *client = scenario_connect(sim, 0);
+    for (uint32_t i = 0; i < COUNT(setup); i++) EXPECT_NE(scenario_call(client, setup[i])[0], '-');
+    for (uint32_t i = 0; i < COUNT(ids); i++) {
+        const char *reply = scenario_call(
+            client, "XREADGROUP GROUP g third COUNT 1 CLAIM 9000 STREAMS {p}s >");
+        EXPECT_NE(strstr(reply, ids[i]), NULL);
+    }
+    scenario_end(sim);
+}
+
 /* Copying a large source would exceed the memory limit of the transaction. */
 TEST(twopc, small_result_does_not_copy_a_large_source)
 {
