@@ -209,6 +209,7 @@ class Backup(unittest.TestCase):
                 self.verify()
             done = cluster.kvctl("backup", "save", os.path.join(self.folder, "x"), "--node", "nobody")
             self.assertEqual(done.returncode, 1, done)
+            self.assertIn("no member named nobody can be reached", done.stderr)
 
     def test_flipped_bytes_and_cuts_are_found_and_not_restored(self):
         with Cluster(count=1, **SMALL) as cluster:

@@ -83,8 +83,10 @@ static enum err list_members(struct fetch_node *node, const char *wanted, char *
                        best->client);
     }
     if (node->count > 0) return OK;
-    return err_say(ERR_NOT_FOUND, message, "no member%s can be reached",
-                   wanted != NULL ? " of this name" : "");
+    if (wanted == NULL) return err_say(ERR_NOT_FOUND, message, "no member can be reached");
+    return err_say(ERR_NOT_FOUND, message,
+                   "no member named %s can be reached: choose one that kvctl status shows as up",
+                   wanted);
 }
 
 /* Like list_members(), but only those with a replica of the shard. */
