@@ -87,6 +87,13 @@ MUTANTS = [
         ["scenarios twopc.renamed_stream"],
     ),
     (
+        "doctor: the threshold of free space counts only shard 0",
+        "node/monitoring/doctor_self.c",
+        "shard_view_node_disk_size(core)",
+        "store_stats(store).disk_size",
+        ["scenarios capacity.the_warning_of_a_nearly_full_disk"],
+    ),
+    (
         "streams: readers with different CLAIM times wait as one",
         "node/engine/blocking.c",
         "eval->core->seed + request->claim",

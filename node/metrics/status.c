@@ -74,7 +74,7 @@ void status_of(struct core *core, struct status *status)
         .applied = store_applied_index(store),
         .last = store_last_index(store),
         .keys = shard_view_node_key_count(core),
-        .disk_size = store_stats(store).disk_size + shard_view_local_sum(core, SHARD_DISK_SIZE),
+        .disk_size = shard_view_node_disk_size(core),
         .version = KV_VERSION,
         .client = status_client(&core->peers->self, false),
         .peer = core->peers->self.peer_address,

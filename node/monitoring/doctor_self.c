@@ -9,6 +9,7 @@
 #include "node/engine/memory/memory.h"
 #include "node/engine/shard.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/monitoring/shard_view.h"
 #include "node/replication/peering.h"
 #include "node/replication/rejoin.h"
 #include "node/replication/repair/integrity.h"
@@ -41,7 +42,7 @@ static void check_disk_space(struct core *core)
     char free_text[FINDING_SIZE_TEXT];
     char data_text[FINDING_SIZE_TEXT];
     uint64_t free_size = 0;
-    const uint64_t data_size = store_stats(store).disk_size;
+    const uint64_t data_size = shard_view_node_disk_size(core);
     (void)finding_size_text(data_size, data_text);
     if (store_nospace(store)) {
         doctor_observe(

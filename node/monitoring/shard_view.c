@@ -242,6 +242,11 @@ uint64_t shard_view_node_key_count(const struct core *core)
     return key_count(core, 1ull << core->shard->id) + shard_view_local_sum(core, SHARD_KEYS);
 }
 
+uint64_t shard_view_node_disk_size(const struct core *core)
+{
+    return store_stats(core->shard->store).disk_size + shard_view_local_sum(core, SHARD_DISK_SIZE);
+}
+
 /* Returns true if the redundancy of @shard depends on @node. It does not while the old replica of a move remains. */
 static bool depends_on(const struct shard_entry *shard, uint64_t node)
 {

@@ -109,6 +109,8 @@ struct shard_usage shard_view_usage(const struct core *core, uint32_t database, 
 /* These count the keys of the whole cluster, and of this node's replicas. */
 uint64_t shard_view_key_count(const struct core *core);
 uint64_t shard_view_node_key_count(const struct core *core);
+/* The size of the files of this node's replicas. The core of a shard other than 0 knows only its own. */
+uint64_t shard_view_node_disk_size(const struct core *core);
 
 /* False from the start of the node until all its replicas have caught up, so that a rolling restart keeps every quorum.
  * It then stays true: a shard that fails must not take its nodes out of a load balancer. If it is false, writes the

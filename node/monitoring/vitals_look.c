@@ -152,8 +152,7 @@ static void sample_shard(const struct shard *shard, struct vitals_numbers *numbe
     numbers->persisted = store_persisted_index(shard->store);
     numbers->applied = store_applied_index(shard->store);
     numbers->keys = shard_view_node_key_count(shard->core);
-    numbers->disk_size = store_stats(shard->store).disk_size +
-                         shard_view_local_sum(shard->core, SHARD_DISK_SIZE);
+    numbers->disk_size = shard_view_node_disk_size(shard->core);
     numbers->index_size = spaces_sum(spaces, keydir_memory) + shard->config->other_index_size;
     if (store_is_placeholder(shard->store))
         numbers->applied = numbers->persisted = numbers->keys = numbers->disk_size = VITALS_UNKNOWN;

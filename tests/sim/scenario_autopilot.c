@@ -421,6 +421,32 @@ TEST(capacity, the_autopilot_waits_for_a_node_with_room)
     scenario_end(sim);
 }
 
+/* Shard 0 is almost empty, and the free space is above the minimum of eight segments. */
+TEST(capacity, the_warning_of_a_nearly_full_disk_counts_all_shards)
+{
+    static char line[16 * KIB];
+    struct sim *sim = begin(3, 1, "");
+    for (uint32_t i = 0; i < 300; i++) {
+        const int size = snprintf(line, sizeof line, "SET %03u ", i);
+        scenario_noise(line + size, sizeof line - sizeof "SET 000 ", i + 1);
+        EXPECT_TEXT(scenario_ask(sim, NOBODY, line), "+OK\r\n");
+    }
+    sim_run_for(sim, 5000);
+
+    /* Each simulated shard has its own disk. Doctor reads the free space of the first. */
+    struct sim_disk *disk = &sim->nodes[0].disk;
+    const uint64_t data_size = sim_disk_used(disk) + sim_disk_used(&sim_core(sim, 1, 0)->disk);
+    EXPECT_LT(8 * sim->nodes[0].config.segment_size, data_size / 7);
+    disk->capacity = sim_disk_used(disk) + data_size / 4;
+    sim_run_for(sim, 5000);
+    EXPECT_FALSE(has_finding(sim, "disk_nearly_full"));
+    disk->capacity = sim_disk_used(disk) + data_size / 7;
+    sim_run_for(sim, 5000);
+    EXPECT_TRUE(has_finding(sim, "disk_nearly_full"));
+    disk->capacity = UINT64_MAX;
+    scenario_end(sim);
+}
+
 TEST(capacity, the_autopilot_moves_a_replica_off_a_nearly_full_node)
 {
     struct sim *sim = begin(4, 1, "");
