@@ -33,9 +33,6 @@ const char *ctl_option_name(enum ctl_option option)
 /* Returns false if the node has ended already, or did not start this process. */
 static bool attach_to_node(void)
 {
-    sigset_t none;
-    (void)sigemptyset(&none);
-    (void)sigprocmask(SIG_SETMASK, &none, NULL);
     (void)signal(SIGXFSZ, SIG_IGN);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)prctl(PR_SET_NAME, HELPER_NAME);

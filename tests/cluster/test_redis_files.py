@@ -742,6 +742,16 @@ class Invariants(FilesCase):
         self.assert_redis_fails()
         self.assertEqual(self.keys(*ONLY_AOF), "a")
 
+    def test_the_last_save_survives_a_signal_to_all_processes_of_the_service(self):
+        server = self.start(*ONLY_AOF)
+        server.call("SET", "a", 1)
+        helper = helper_of(server, server.process.terminate)
+        for number in signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCONT:
+            os.kill(helper, number)
+        self.assertEqual(server.process.wait(30), 0)
+        shutil.rmtree(self.dir / "flashkv-data")
+        self.assertEqual(self.keys(), "a")
+
     def test_root_does_not_lock_the_owner_out(self):
         if not harness.is_root():
             self.skipTest("needs root")

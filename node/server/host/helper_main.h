@@ -9,7 +9,8 @@
  *                              imports Redis' append-only file FILE, whose parts may be in DIRECTORY unless that is
  *                              empty. It may call each COMMAND by another NAME (rename-command)
  *
- * FORM is `unsized`, or `sized` to put "$SIZE\r\n" in front. It exits with 0 only if it has copied everything. */
+ * FORM is `unsized`, or `sized` to put "$SIZE\r\n" in front. It exits with 0 only if it has copied everything.
+ * The node starts it with SIGTERM, SIGINT and SIGHUP blocked, and cancels it with SIGUSR1. */
 #ifndef KV_SERVER_HOST_HELPER_MAIN_H
 #define KV_SERVER_HOST_HELPER_MAIN_H
 

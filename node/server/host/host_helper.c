@@ -153,7 +153,7 @@ void host_helper_cancel(struct host_helper *helper)
 {
     if (helper->pid == 0) return;
     helper->is_cancelled = true;
-    (void)kill(helper->pid, SIGTERM); /* It is not reaped yet. */
+    (void)kill(helper->pid, SIGUSR1); /* It is not reaped yet. */
     (void)kill(helper->pid, SIGCONT);
 }
 
@@ -181,16 +181,36 @@ static char **environment_with(char *tmpdir)
     return list;
 }
 
+/* systemd and terminals signal all processes of the node, but a stop needs a helper for its last save. So the signals
+ * that the node handles are blocked from the helper's first instruction. Returns 0 or errno. */
+static int set_signals(posix_spawnattr_t *attributes)
+{
+    sigset_t blocked, cancel;
+    (void)sigemptyset(&blocked);
+    (void)sigaddset(&blocked, SIGTERM);
+    (void)sigaddset(&blocked, SIGINT);
+    (void)sigaddset(&blocked, SIGHUP);
+    (void)sigemptyset(&cancel);
+    (void)sigaddset(&cancel, SIGUSR1);
+    int code = posix_spawnattr_setsigmask(attributes, &blocked);
+    if (code == 0) code = posix_spawnattr_setsigdefault(attributes, &cancel);
+    if (code != 0) return code;
+    return posix_spawnattr_setflags(attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
+}
+
 /* Returns 0 or errno. Unlike fork(), this does not copy the node's page tables. */
 static int spawn(struct host_helper *helper, const char *const *arguments, const int files[4])
 {
     char tmpdir[CONFIG_PATH_MAX + 32];
     posix_spawn_file_actions_t actions;
+    posix_spawnattr_t attributes;
     (void)snprintf(tmpdir, sizeof tmpdir, "TMPDIR=%s/" FOLDER, helper->net->config->data);
     (void)signal(SIGCHLD, SIG_DFL); /* If the node's parent ignores it, the exit code is lost. */
 
     int code = posix_spawn_file_actions_init(&actions);
     if (code != 0) return code;
+    CHECK(posix_spawnattr_init(&attributes) == 0); /* It allocates nothing. */
+    code = set_signals(&attributes);
     for (int i = 0; i < 4 && code == 0; i++) {
         if (files[i] >= 0) code = posix_spawn_file_actions_adddup2(&actions, files[i], i);
     }
@@ -203,11 +223,12 @@ static int spawn(struct host_helper *helper, const char *const *arguments, const
     char **environment = environment_with(tmpdir);
     const uint64_t begun_ns = uv_hrtime();
     if (code == 0)
-        code = posix_spawn(&helper->pid, program, &actions, NULL, (char **)(void *)argv.data,
+        code = posix_spawn(&helper->pid, program, &actions, &attributes, (char **)(void *)argv.data,
                            environment);
     if (code == 0) host_process_note_spawn((uv_hrtime() - begun_ns) / 1000);
     mem_free((void *)environment);
     buf_close(&argv);
+    (void)posix_spawnattr_destroy(&attributes);
     (void)posix_spawn_file_actions_destroy(&actions);
     return code;
 }
