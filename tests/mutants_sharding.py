@@ -305,7 +305,7 @@ MUTANTS = [
     (
         "script time: a participant keeps its own clock",
         "node/transactions/twopc/participant.c",
-        "script_time_raise(job->shard, operation.number);",
+        "if (participant->record.size > 0) script_time_raise(job->shard, operation.number);",
         "",
         ["scenarios twopc_time.time_does_not_go_back_between"],
     ),
