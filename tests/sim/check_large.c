@@ -265,6 +265,17 @@ void check_large_finish(struct sim *sim)
         sim->counts.large_aborted += uncommitted_count(&sim->shards[i].large);
 }
 
+void check_large_abandon(struct sim *sim)
+{
+    for (uint32_t i = 0; i < sim->shard_count; i++) {
+        struct sim_shard *shard = &sim->shards[i];
+        if (!shard->large.is_rolling || shard->past.has_gap) continue;
+        uint64_t offset = shard->large.record.offset;
+        for (struct effect effect; check_large_next(&shard->large, &offset, &effect);)
+            check_log_written(sim, shard, &effect);
+    }
+}
+
 void check_large_close(struct check_large *model)
 {
     for (uint64_t i = 0; i < uncommitted_count(model); i++)

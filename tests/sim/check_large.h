@@ -38,6 +38,8 @@ bool check_large_next(const struct check_large *model, uint64_t *offset, struct 
 struct slice check_large_prewrite(const struct check_large *model, const struct element_id *id);
 /* In a healthy cluster without new transactions: the roll forward must end, and no chunk or lock may remain. */
 void check_large_finish(struct sim *sim);
+/* Instead, for a cluster that stays down: counts the committed writes that are not rolled forward yet as logged. */
+void check_large_abandon(struct sim *sim);
 void check_large_close(struct check_large *model);
 
 #endif

@@ -40,6 +40,13 @@ void check_log_logical(struct sim *sim, const struct sim_shard *shard, uint64_t 
     if (effect->space == 0) sim_bank_effect(sim, position, effect);
 }
 
+void check_log_written(struct sim *sim, struct sim_shard *shard, const struct effect *effect)
+{
+    check_chunks_note(&shard->log.chunks, effect);
+    if (effect->space == 0 && check_owner_shows(shard, effect))
+        sim_client_effect(sim, effect, check_chunks_value(&shard->log.chunks, effect));
+}
+
 /* For the models that depend on the order in which changes take effect. */
 static void take_effect(struct sim *sim, struct sim_shard *shard, uint64_t index,
                         const struct effect *effect, bool is_resolution)
@@ -69,9 +76,7 @@ static void check_effects(struct sim *sim, struct sim_shard *shard, const struct
             return;
         }
         rest = slice_of(rest.data + size, rest.size - size);
-        check_chunks_note(&shard->log.chunks, &effect);
-        if (effect.space == 0 && check_owner_shows(shard, &effect))
-            sim_client_effect(sim, &effect, check_chunks_value(&shard->log.chunks, &effect));
+        check_log_written(sim, shard, &effect);
         const bool is_rolled = (effect.flags & EFFECT_FLAG_ROLLED) != 0;
         const bool is_resolution = !is_rolled && check_twopc_effect(sim, shard, &effect);
         if (sim->on_commit != NULL)

@@ -40,6 +40,8 @@ struct check_log_entry *check_log_entry(struct check_log *log, uint64_t index);
 /* Adds @effect to the logical log (check_owner.h) at @position, if @shard owns its key. */
 void check_log_logical(struct sim *sim, const struct sim_shard *shard, uint64_t position,
                        const struct effect *effect);
+/* Tells the clients that the log of @shard has @effect. */
+void check_log_written(struct sim *sim, struct sim_shard *shard, const struct effect *effect);
 /* After each turn of @node: its role, its committed entries. Fails the run on a contradiction. */
 void check_log_turn(struct sim *sim, struct sim_node *node);
 /* At the start of a life: what the node has applied or in its base must fit what was committed. */

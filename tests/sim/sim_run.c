@@ -262,6 +262,7 @@ static void settle_lost(struct sim *sim)
         fail_with_states(sim, "something is gone, and nobody says so");
     }
     if (!sim->has_failed) (void)check_state_compare(sim);
+    if (!sim->has_failed) check_large_abandon(sim);
     if (!sim->has_failed) check_twopc_abandon(sim);
     if (!sim->has_failed) sim_client_check(sim);
     sim_types_check(sim);
