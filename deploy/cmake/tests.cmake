@@ -40,7 +40,7 @@ function(kv_add_test name)
     set(label fuzz)
   elseif(name STREQUAL sim/scenarios)
     set(label scenarios)
-    set(timeout 10000) # Under ASan, it needs 15 minutes of that CPU time.
+    set(timeout 10000) # Under ASan, it needs over 10 minutes of that CPU time.
   elseif(module MATCHES "^every_")
     set(label exhaustive)
   elseif(module IN_LIST slow_tests)
