@@ -448,6 +448,28 @@ TEST(mixed_exemption, a_search_may_wait_only_for_paced_cuts_between_distant_shar
     assert_false(IS_EXEMPT(DELAY, .op = search));
 }
 
+TEST(mixed_exemption, the_slowest_disks_excuse_only_the_paced_cuts_of_a_search)
+{
+    reset();
+    struct mixed_op *search = add("ft.search docs *", 0, SHARD_0 | SHARD_1);
+    struct mixed_op *range = add("kv.range a z", 0, SHARD_0 | SHARD_1);
+    search->causes.paced_ms = search->causes.cut_ms = NOW_MS;
+    range->causes = search->causes;
+    sim.disk_latency_max = 10 * SIM_MS;
+    assert_false(IS_EXEMPT(DELAY, .op = search));
+
+    sim.disk_latency_max = 30 * SIM_MS;
+    assert_true(IS_EXEMPT(DELAY, .op = search));
+    assert_false(IS_EXEMPT(DELAY, .op = range));
+
+    sim.nodes[0].config.snapshot_size_max = 1;
+    search->causes.cut_ms = NOW_MS - 4000 - MIXED_WAIT_MS;
+    assert_false(IS_EXEMPT(DELAY, .op = search));
+
+    mixed.features.links = LINKS_DISTANT;
+    assert_true(IS_EXEMPT(DELAY, .op = range));
+}
+
 /* ---- time ------------------------------------------------------------------------------------ */
 
 TEST(mixed_exemption, a_wrong_clock_excuses_only_its_error_and_only_for_absolute_times)

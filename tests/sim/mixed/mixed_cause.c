@@ -329,6 +329,11 @@ static void sample_starts(const struct sim *sim, struct mixed_monitor *monitor, 
     monitor->reopen_count = sim->counts.reopens;
 }
 
+bool mixed_cause_has_slow_cuts(const struct mixed *mixed)
+{
+    return mixed->features.links != LINKS_FAST || mixed->sim->disk_latency_max > 10 * SIM_MS;
+}
+
 static void sample_cut(const struct mixed *mixed, const struct mixed_client *client)
 {
     const struct core *core = mixed->sim->nodes[client->node].core;
@@ -369,7 +374,7 @@ static void sample(const struct mixed *mixed)
     sample_owners(mixed, now_ms);
     sample_limits(mixed, now_ms);
     sample_packing(mixed->sim);
-    for (uint32_t i = 0; i < mixed->client_count && mixed->features.links != LINKS_FAST; i++)
+    for (uint32_t i = 0; i < mixed->client_count && mixed_cause_has_slow_cuts(mixed); i++)
         sample_cut(mixed, &mixed->clients[i]);
 }
 

@@ -52,6 +52,8 @@ uint64_t mixed_cause_keys_of(const struct mixed *mixed, uint32_t shard);
 uint64_t mixed_cause_reading_ms(const struct mixed *mixed, uint32_t shards, uint64_t since_ms);
 /* Returns the most that a wall clock has been ahead in this run, plus the most that one has been behind. */
 int64_t mixed_cause_clock_error_ms(const struct mixed *mixed);
+/* Returns true if the links or disks of this run can make a cut take 100 ms without a fault. */
+bool mixed_cause_has_slow_cuts(const struct mixed *mixed);
 void mixed_cause_close(struct mixed *mixed);
 
 #endif

@@ -339,32 +339,36 @@ static bool has_older_update_lock_ended(const struct mixed_anomaly *anomaly)
     return false;
 }
 
-static bool searches_over_slow_links(const struct mixed *mixed, const struct mixed_op *op)
+static bool searches_several_shards(const struct mixed *mixed, const struct mixed_op *op)
 {
-    if (mixed->features.links == LINKS_FAST) return false;
     if (mixed_form_is(op->parts, SEARCHES)) return may_span_shards(mixed, op);
     return false;
 }
 
-/* Over slow links, a cut takes so long that each is followed by the longest pause. From its first request for a cut,
- * a search gets those pauses, plus the usual time. A range needs one cut, after the one that is running. */
+/* Over slow links, or behind commits on the slowest disks, a cut takes so long that the longest pause follows it. From
+ * its first request for a cut, a search gets those pauses, plus the usual time. Over slow links, a range gets one: it
+ * needs one cut, after the one that is running. */
 static bool awaits_paced_cut(const struct mixed_anomaly *anomaly)
 {
     const struct mixed *mixed = anomaly->mixed;
     const struct mixed_causes *causes = &anomaly->op->causes;
     const bool is_range = mixed_form_is(anomaly->op->parts, "kv.range");
     const uint64_t pauses_ms = (is_range ? 1 : SEARCH_CUTS_MAX) * CUT_PAUSE_MS;
-    return causes->cut_ms != 0 && causes->paced_ms >= wait_start_ms(mixed) &&
-           mixed_now_ms(mixed) - causes->cut_ms < pauses_ms + MIXED_WAIT_MS &&
-           (is_range || searches_over_slow_links(mixed, anomaly->op));
+    if (causes->cut_ms == 0 || causes->paced_ms < wait_start_ms(mixed) ||
+        mixed_now_ms(mixed) - causes->cut_ms >= pauses_ms + MIXED_WAIT_MS)
+        return false;
+
+    if (is_range) return mixed->features.links != LINKS_FAST;
+    return mixed_cause_has_slow_cuts(mixed) && searches_several_shards(mixed, anomaly->op);
 }
 
 /* Under such a limit, almost any write discards the snapshots, so a search may need all its attempts. The client's
  * patience still bounds the wait. */
 static bool loses_tiny_snapshots(const struct mixed_anomaly *anomaly)
 {
-    return anomaly->mixed->sim->nodes[0].config.snapshot_size_max != 0 &&
-           anomaly->op->causes.cut_ms != 0 && searches_over_slow_links(anomaly->mixed, anomaly->op);
+    const struct mixed *mixed = anomaly->mixed;
+    return mixed->sim->nodes[0].config.snapshot_size_max != 0 && anomaly->op->causes.cut_ms != 0 &&
+           mixed->features.links != LINKS_FAST && searches_several_shards(mixed, anomaly->op);
 }
 
 /* A simulated disk serves one read at a time, and a command may read hundreds of elements while it holds its locks. */
