@@ -666,4 +666,11 @@ MUTANTS = [
         ") continue;",
         ["scenarios control.a_new_shard_that_waits_for_nodes"],
     ),
+    (
+        "migration: queue-timeout ends the target's wait for eviction",
+        "node/server/core_forward.c",
+        "    if (traits_has(command, TRAIT_OWN_TIMEOUT)) return CORE_LATER;\n",
+        "    (void)command;\n",
+        ["scenarios handover.a_full_cache_fails_the_operation"],
+    ),
 ]

@@ -266,10 +266,10 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
 }
 
 static enum core_result defer_write(struct shard *shard, struct session *session,
-                                    enum wait_reason reason)
+                                    const struct command *command, enum wait_reason reason)
 {
     session_defer(session, reason);
-    return core_check_deadline(shard->core, session);
+    return core_check_deadline(shard->core, session, command);
 }
 
 static enum core_result run_on_leader(struct shard *shard, struct session *session,
@@ -284,11 +284,12 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     if ((command->flags & CMD_WRITE) != 0) {
         if (command->key_first == 0 && shard->ownership != NULL &&
             full_shard_redirects(shard, session, call))
-            return core_check_deadline(shard->core, session);
-        if (shard_holds_back(shard, session)) return defer_write(shard, session, WAIT_BACKPRESSURE);
+            return core_check_deadline(shard->core, session, command);
+        if (shard_holds_back(shard, session))
+            return defer_write(shard, session, command, WAIT_BACKPRESSURE);
         if (shard->eviction.is_enabled &&
             eviction_delays(shard, session, command, call->count, call->request.size))
-            return defer_write(shard, session, WAIT_EVICTION);
+            return defer_write(shard, session, command, WAIT_EVICTION);
     }
     const uint64_t end = session_end(session);
     const uint64_t batch = shard->batches.open->number;
@@ -296,7 +297,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     if (!shard_evaluate(shard, session, command, call->args, call->count)) {
         if (session->head.blocked != NULL && relay_answer_marks(session->head.blocked))
             return CORE_DONE;
-        return core_check_deadline(shard->core, session);
+        return core_check_deadline(shard->core, session, command);
     }
     if (shard->core->sessions->tracking_count > 0) {
         tracking_wrote(shard->core, session, batch, effect_count);

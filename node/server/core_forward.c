@@ -33,12 +33,14 @@ COLD enum core_result core_fail(struct session *session, const char *text)
     return CORE_DONE;
 }
 
-NOINLINE enum core_result core_check_deadline(struct core *core, struct session *session)
+NOINLINE enum core_result core_check_deadline(struct core *core, struct session *session,
+                                              const struct command *command)
 {
     const struct head *head = &session->head;
     const struct wait_rule *rule = wait_rule_of(head->next_wait);
     char text[192];
     if (!head->task.is_overdue || rule->deadline != WAIT_DEADLINE_QUEUE) return CORE_LATER;
+    if (traits_has(command, TRAIT_OWN_TIMEOUT)) return CORE_LATER;
     /* A job that is only held back between two slices may have begun to commit. */
     if (head->task.job != NULL && !wait_is_queued(job_wait(head->task.job))) return CORE_LATER;
 

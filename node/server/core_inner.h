@@ -158,7 +158,8 @@ enum core_result core_fail(struct session *session, const char *text);
 /* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
 enum core_result core_park(struct core *core, struct session *session, const struct call *call);
 /* Rejects a command that has just been deferred, if it has exceeded queue-timeout. */
-enum core_result core_check_deadline(struct core *core, struct session *session);
+enum core_result core_check_deadline(struct core *core, struct session *session,
+                                     const struct command *command);
 /* Forwards the command to the leader, or redirects the client there. */
 enum core_result core_forward_or_redirect(struct core *core, struct session *session,
                                           const struct call *call, bool is_redirect);

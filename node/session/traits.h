@@ -83,6 +83,8 @@ enum command_trait {
     TRAIT_READS_GROUPS = 1 << 24,
     /* A local command that is independent of the data commands before it (node/server/run_ahead.h). */
     TRAIT_RUNS_AHEAD = 1 << 25,
+    /* queue-timeout does not apply: the node that sends it has a timeout, and takes any error for an outage. */
+    TRAIT_OWN_TIMEOUT = 1 << 26,
     /* ACL categories and permissions. */
     /* Only in @admin and @dangerous, so that no category of an application grants it. */
     TRAIT_OPERATOR = 1 << 15,

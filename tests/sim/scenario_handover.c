@@ -250,6 +250,30 @@ TEST(handover, a_full_target_fails_the_operation_and_keeps_nothing)
     }
 }
 
+static bool has_operation_failed(struct sim *sim)
+{
+    return strstr(scenario_ask(sim, NOBODY, "KV.SHARD LIST"), "\"state\":\"failed\"") != NULL;
+}
+
+/* The target has no key to evict. Its wait for that is longer than clients may wait. */
+TEST(handover, a_full_cache_fails_the_operation_despite_a_short_queue_timeout)
+{
+    struct sim *sim = begin(14);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "KV.BUDGET 0 POLICY allkeys-lru"), "+OK\r\n");
+    fill(sim, 1000, "i");
+    EXPECT_NE(scenario_shard_submit(sim, "SPLIT 0"), 0);
+    for (uint32_t i = 0; i < NODES; i++) {
+        sim_core(sim, 1, i)->config.max_index_memory = 1;
+        sim_core(sim, 1, i)->config.queue_timeout_ms = 200;
+    }
+
+    for (int i = 0; i < 30 && !has_operation_failed(sim); i++) sim_run_for(sim, 1000);
+    EXPECT_TRUE(has_operation_failed(sim));
+    EXPECT_EQ(migration_record_get(leader_of(sim, 0)).reason, MIGRATION_OOM);
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "DBSIZE"), ":1000\r\n");
+    scenario_end(sim);
+}
+
 /* Fills the disks of shard 1 until @has_room is false. */
 static void fill_disk(struct sim *sim, bool (*has_room)(const struct shard *shard))
 {
