@@ -673,4 +673,11 @@ MUTANTS = [
         "    (void)command;\n",
         ["scenarios handover.a_full_cache_fails_the_operation"],
     ),
+    (
+        "reclaim: writes wait for the garbage of foreign slots",
+        "node/engine/memory/reclaim.c",
+        "        task = gc_skip_inactive(scan->shard, scan->database, task, &cursor);\n",
+        "",
+        ["test_ownership_filter ownership_filter.writes_do_not_wait_for_the_memory"],
+    ),
 ]

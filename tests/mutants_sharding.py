@@ -241,7 +241,7 @@ MUTANTS = [
     ),
     (
         "ownership: foreign garbage is collected",
-        "node/engine/gc/gc_turn.c",
+        "node/engine/gc.c",
         "if (active == slot) break;",
         "if (active >= slot) break;",
         ["test_ownership_filter"],

@@ -51,6 +51,25 @@ struct element_id gc_new_garbage(struct shard *shard, uint32_t database)
     return gc_new_garbage_in(shard, database, shard->ownership != NULL ? OWNERSHIP_LOCAL_SLOT : 0);
 }
 
+const struct keydir_entry *gc_skip_inactive(const struct shard *shard, uint32_t database,
+                                            const struct keydir_entry *task,
+                                            struct keydir_cursor *cursor)
+{
+    if (task == NULL) return NULL;
+    const struct keydir *subkeys = store_keydir(shard->store, space_of_elements(database));
+    const uint8_t kind = keydir_entry_key(task).data[0];
+    while (task != NULL) {
+        const struct slice key = keydir_entry_key(task);
+        if (key.size != 1 + ELEMENT_ID_SIZE || key.data[0] != kind) break;
+        const uint32_t slot = (uint32_t)key.data[1] << 8 | key.data[2];
+        const uint32_t active = ownership_next_active(shard, database, slot);
+        if (active == slot) break;
+        const uint8_t from[] = {kind, (uint8_t)(active >> 8), (uint8_t)active};
+        task = keydir_seek(subkeys, slice_of(from, sizeof from), cursor);
+    }
+    return task;
+}
+
 static void set_timer(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
                       uint64_t due)
 {

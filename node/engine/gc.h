@@ -60,6 +60,12 @@ uint32_t gc_remove(struct shard *shard, const struct effect *effect)
 bool gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
                uint8_t joined);
 
+/* Returns the first entry from @task on that is not a GC task of the same kind in an inactive slot, or NULL. The
+ * collector leaves those alone (ownership_filter.h). @task may be NULL, and @cursor is its position in @database. */
+const struct keydir_entry *gc_skip_inactive(const struct shard *shard, uint32_t database,
+                                            const struct keydir_entry *task,
+                                            struct keydir_cursor *cursor);
+
 /* Iterator over the applied timers of a database. Set .due to the starting point and zero the rest. */
 struct gc_timer {
     uint64_t due;     /* The earliest field expiry. */

@@ -87,6 +87,28 @@ TEST(ownership_filter, foreign_garbage_tombstones_and_lists_are_left_alone)
     end();
 }
 
+TEST(ownership_filter, writes_do_not_wait_for_the_memory_of_foreign_garbage)
+{
+    begin();
+    split();
+    repeat("a", 6000, "r('sadd', k, i)");
+    post(0, "del a");
+    UNTIL(session_input(fixture.clients[0].session) == 0)
+    release(UPPER);
+    EXPECT_TEXT(answer(0), ":1 ");
+    EXPECT_LT(3000, stored_count(1));
+
+    fixture.config.max_index_memory = memory_index_size(shard()) - 1;
+    pass(100);
+    const uint64_t sent_ms = fixture.now_ms;
+    EXPECT_TRUE(strstr(ask("set b 1"), "-OOM") != NULL);
+    EXPECT_LT(fixture.now_ms - sent_ms, 100);
+
+    acquire(UPPER);
+    EXPECT_TEXT(ask("set b 1"), "+OK ");
+    end();
+}
+
 TEST(ownership_filter, eviction_counts_and_takes_only_owned_keys)
 {
     begin();

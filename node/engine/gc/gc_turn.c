@@ -66,18 +66,10 @@ static bool prefix_scan_next(const struct gc_slice *work, struct prefix_scan *pr
 /* Like prefix_scan_next(), for the GC tasks of active slots (ownership_filter.h). */
 static bool next_task(const struct gc_slice *work, struct prefix_scan *gc_tasks)
 {
-    bool has_task = prefix_scan_next(work, gc_tasks);
-    while (has_task && gc_tasks->info.key.size == 1 + ELEMENT_ID_SIZE) {
-        const uint8_t *key = gc_tasks->info.key.data;
-        const uint32_t slot = (uint32_t)key[1] << 8 | key[2];
-        const uint32_t active = ownership_next_active(work->shard, space_database(work->space),
-                                                      slot);
-        if (active == slot) break;
-        const uint8_t from[] = {key[0], (uint8_t)(active >> 8), (uint8_t)active};
-        gc_tasks->entry = keydir_seek(work->keys, slice_of(from, sizeof from), &gc_tasks->cursor);
-        has_task = prefix_scan_load(gc_tasks);
-    }
-    return has_task;
+    if (!prefix_scan_next(work, gc_tasks)) return false;
+    gc_tasks->entry = gc_skip_inactive(work->shard, space_database(work->space), gc_tasks->entry,
+                                       &gc_tasks->cursor);
+    return prefix_scan_load(gc_tasks);
 }
 
 static bool has_budget(const struct gc_slice *work)

@@ -119,6 +119,8 @@ static void scan_garbage(struct scan *scan, const struct keydir *subkeys)
     struct keydir_cursor cursor, elements;
     for (const struct keydir_entry *task = keydir_seek(subkeys, slice_of(&prefix, 1), &cursor);
          task != NULL && scan->steps < STEPS_MAX; task = keydir_next(&cursor)) {
+        task = gc_skip_inactive(scan->shard, scan->database, task, &cursor);
+        if (task == NULL) return;
         const struct slice key = keydir_entry_key(task);
         if (key.data[0] != prefix || key.size != 1 + ELEMENT_ID_SIZE) return;
         const struct element_id id = element_id_at(key.data + 1);

@@ -2,8 +2,8 @@
  *
  * Expired keys and fields, and the elements of deleted collections, take memory until the leader has deleted them
  * through the log. If that brings usage below a limit, writes wait, and the deletion runs at full speed. The shards
- * of a node share the index limit, so each replica also reports its amount to the others. Data that is locked, or whose
- * deletion makes no progress, does not count.
+ * of a node share the index limit, so each replica also reports its amount to the others. Data that is locked or in an
+ * inactive slot, or whose deletion makes no progress, does not count.
  *
  * If that is not enough for the index limit, writes wait in the same way for collections to be packed (packable.h). */
 #ifndef KV_ENGINE_MEMORY_RECLAIM_H
