@@ -448,6 +448,21 @@ TEST(mixed_exemption, a_search_may_wait_only_for_paced_cuts_between_distant_shar
     assert_false(IS_EXEMPT(DELAY, .op = search));
 }
 
+TEST(mixed_exemption, a_search_may_be_any_command_of_its_transaction)
+{
+    reset();
+    mixed.features.links = LINKS_DISTANT;
+    sim.nodes[0].config.snapshot_size_max = 1;
+    struct mixed_op *transaction = add("get k", KEY_A, SHARD_0 | SHARD_1);
+    transaction->wrapper = MIXED_MULTI;
+    transaction->causes.cut_ms = SENT_MS;
+    (void)add("ft.search docs *", 0, SHARD_0 | SHARD_1);
+    assert_false(IS_EXEMPT(DELAY, .op = transaction));
+
+    transaction->part_count = 2; /* The search becomes its second command. */
+    assert_true(IS_EXEMPT(DELAY, .op = transaction));
+}
+
 TEST(mixed_exemption, the_slowest_disks_excuse_only_the_paced_cuts_of_a_search)
 {
     reset();

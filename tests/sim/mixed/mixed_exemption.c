@@ -341,8 +341,7 @@ static bool has_older_update_lock_ended(const struct mixed_anomaly *anomaly)
 
 static bool searches_several_shards(const struct mixed *mixed, const struct mixed_op *op)
 {
-    if (mixed_form_is(op->parts, SEARCHES)) return may_span_shards(mixed, op);
-    return false;
+    return has_form(op, SEARCHES) && may_span_shards(mixed, op);
 }
 
 /* Over slow links, or behind commits on the slowest disks, a cut takes so long that the longest pause follows it. From
