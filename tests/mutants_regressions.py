@@ -186,8 +186,8 @@ MUTANTS = [
     (
         "oracle: a search between distant shards never waits for a cut",
         "tests/sim/mixed/mixed_exemption.c",
-        "if (mixed_form_is(op->parts, SEARCHES))",
-        "if (false)",
+        "return has_form(op, SEARCHES) && may_span_shards(mixed, op);",
+        "return false && may_span_shards(mixed, op);",
         ["test_mixed_exemption a_search_may_wait_only"],
     ),
     (
