@@ -59,6 +59,7 @@ static void end_head(struct session *session)
 void session_consume(struct session *session, uint64_t size)
 {
     end_head(session);
+    resp_parser_detach(&session->parser);
     session->indexed_size -= size < session->indexed_size ? size : session->indexed_size;
     if (session->trusted_size > 0)
         session->trusted_size -= size < session->trusted_size ? size : session->trusted_size;

@@ -20,6 +20,7 @@ void resp_parser_init(struct resp_parser *parser)
 
 void resp_parser_close(struct resp_parser *parser)
 {
+    resp_parser_detach(parser);
     mem_free(parser->arg_list);
     mem_free(parser->args);
     buf_close(&parser->inline_copy);
@@ -28,6 +29,7 @@ void resp_parser_close(struct resp_parser *parser)
 
 void resp_parser_next(struct resp_parser *parser)
 {
+    resp_parser_detach(parser);
     if (parser->arg_capacity > ARGS_CAPACITY_KEPT) {
         mem_free(parser->arg_list);
         mem_free(parser->args);
@@ -37,7 +39,6 @@ void resp_parser_next(struct resp_parser *parser)
     }
     parser->inline_copy.size = 0;
     buf_trim(&parser->inline_copy, INLINE_CAPACITY_KEPT);
-    parser->base = NULL;
     parser->arg_count = 0;
     parser->position = 0;
     parser->args_expected = -1;

@@ -8,6 +8,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <stdatomic.h>
+
 #include "storage/base/bytes.h"
 
 enum resp_status {
@@ -80,6 +82,13 @@ void resp_parser_close(struct resp_parser *parser);
 enum resp_status resp_parse(struct resp_parser *parser, const struct resp_limits *limits,
                             struct slice data);
 void resp_parser_next(struct resp_parser *parser);
+/* Call before the arguments or their bytes are moved or freed. A signal handler reads them only while base is set
+ * (node/replication/forwarding/fingerprint.h). */
+static inline void resp_parser_detach(struct resp_parser *parser)
+{
+    parser->base = NULL;
+    atomic_signal_fence(memory_order_seq_cst);
+}
 
 /* One parser can hand its result to another one, as the *places* of the arguments: offset and size, 16 bits each. That
  * is for an array of up to 65,535 bytes, found with an inline_max of RESP_PLACES_LINE_MAX or less. */

@@ -281,6 +281,7 @@ static void prepend_in_place(struct session *session, struct slice requests)
 NOINLINE void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
+    resp_parser_next(&session->parser);
     session->trusted_size += requests->size;
     session->head.wait = WAIT_NONE;
     session->head.task.is_overdue = false;
@@ -296,7 +297,6 @@ NOINLINE void session_unread(struct session *session, struct buf *requests)
     }
     preparse_forget(&session->preparse);
     session->indexed_size = 0;
-    resp_parser_next(&session->parser);
 }
 
 void session_sent(struct session *session, uint64_t size)

@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import subprocess
+import threading
 import time
 import unittest
 from pathlib import Path
@@ -337,6 +338,31 @@ class Watchdog(Case):
         self.assertEqual("lost", outcome(node, read("deadlock")))
         node.wait_exit()
         self.assertRegex(node.log(), r"(?s)'main' has made no progress.*from the watchdog.*command: json.get.*bugs.so")
+
+    def test_a_sample_may_interrupt_the_release_of_a_request(self):
+        """The watchdog samples with SIGRTMIN + 1. Under ASan, a read of freed arguments ends the node."""
+        (node,) = self.enterContext(Cluster(1)).nodes
+        is_done = threading.Event()
+
+        def sample():
+            for _ in range(1_000_000):
+                if is_done.wait(0.0001):
+                    return
+                node.process.send_signal(signal.SIGRTMIN + 1)
+
+        sampler = threading.Thread(target=sample)
+        sampler.start()
+        self.addCleanup(sampler.join)
+        self.addCleanup(is_done.set)
+        many, large = ("EXISTS", *["k"] * 5000), ("EXISTS", "k", *["x" * 1000] * 100)
+        transaction = [("MULTI",), large, many, ("EXEC",)]
+        with node.client(60) as client:
+            client.call("SET", "k", 1)
+            for _ in range(200):
+                self.assertEqual([5000, 1], client.pipeline([many, large]))
+                self.assertEqual([[1, 5000], 1], client.pipeline([*transaction, large])[3:])
+                client.send_raw(" ".join(many).encode() + b"\r\n")
+                self.assertEqual(5000, client.read())
 
     def test_the_event_loop_does_not_wait_for_files(self):
         cluster = Cluster(1)

@@ -106,7 +106,7 @@ struct fingerprint_request fingerprint_serving(const struct core *core)
 
     const struct resp_parser *parser = &session->parser;
     const uint32_t count = parser->arg_count;
-    if (parser->too_big || (!parser->is_inline && count != parser->args_expected)) return none;
+    if (parser->base == NULL || parser->too_big) return none;
     for (uint32_t i = 0; i < count; i++) {
         if (!lies_in(parser->args[i], &session->in) &&
             !lies_in(parser->args[i], &parser->inline_copy))

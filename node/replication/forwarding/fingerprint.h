@@ -32,8 +32,8 @@ const char *fingerprint_name(const struct command *command);
 struct fingerprint fingerprint_of(struct fingerprint_request request);
 bool fingerprint_matches(const struct fingerprint *fingerprint, struct fingerprint_request request);
 
-/* The next two are for a signal handler on the thread of @core. They may fault if the signal has interrupted a change
- * of the session's buffers. */
+/* The next two are for a signal handler on the thread of @core. They ignore a request that is being parsed or released,
+ * but may fault if the signal has interrupted another change of the session's buffers. */
 /* The request of the session that is being served. */
 struct fingerprint_request fingerprint_serving(const struct core *core);
 /* Gives the request to blame for a crash. False: there is none, or it must never be blocked. */
