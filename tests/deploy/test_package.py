@@ -29,9 +29,9 @@ BACKUP_UNIT = UNIT.replace("kvnode", "flashkv-backup")
 DATA = "/var/lib/flashkv"
 
 
-def run(*command, **more):
+def run(*command, seconds=500, **more):
     done = subprocess.run(
-        command, capture_output=True, text=True, check=False, timeout=500, **more
+        command, capture_output=True, text=True, check=False, timeout=seconds, **more
     )
     if done.returncode != 0:
         raise AssertionError(f"{command}: {done.stdout[-3000:]}{done.stderr[-3000:]}")
@@ -55,7 +55,9 @@ class Packages(unittest.TestCase):
         )
         # The optimizer takes most of the time, and changes nothing of what is tested here.
         options = {} if harness.LONG else {"DEB_BUILD_OPTIONS": "noopt"}
-        cls.output = run(*words, cwd=harness.TOP, env=harness.clean_environment(options))
+        cls.output = run(
+            *words, seconds=2400, cwd=harness.TOP, env=harness.clean_environment(options)
+        )
 
     @classmethod
     def tearDownClass(cls):

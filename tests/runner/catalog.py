@@ -90,7 +90,7 @@ PROGRAM_KINDS = {
     Kind.APART: "compat-bad_day_sidekiq|cluster-expiry",
     Kind.ALONE: "cluster-(turns|load|disk_volume)|soak",
 }
-# These compile, so they yield the CPU to the other tests' nodes.
+# These compile, so they yield the CPU to the other tests' nodes, and get more time.
 NICE = "deploy-(package|projects|tarball)"
 # The earlier releases that a program runs. tests/steps.sh has their commits.
 RELEASES = {"soak": "release-0.5", "upgrade": "release-before release-0.2", "upgrade_0_3": "release-0.3", "upgrade_0_4": "release-0.4 release-0.5",
@@ -165,11 +165,11 @@ def build(name: str, options: Options) -> Step:
 
 def program(name: str, path: Path, builds: str, folder: str, options: Options, *arguments: str) -> Step:
     kind = next((kind for kind, pattern in PROGRAM_KINDS.items() if re.fullmatch(pattern, name)), Kind.BESIDE)
-    prefix = ["nice"] if re.fullmatch(NICE, name) else []
+    prefix, seconds = (["nice"], 2700) if re.fullmatch(NICE, name) else ([], 900)
     if options.is_random:
         prefix += ["env", f"SEED={options.seed}", f"UNDO_SEED={options.seed}"]
     releases = RELEASES.get(path.stem.removeprefix("test_"), "")
-    return step(kind, name, 14400 if options.is_long else 900, f"{builds} {releases}", *prefix, sys.executable, str(path),
+    return step(kind, name, 14400 if options.is_long else seconds, f"{builds} {releases}", *prefix, sys.executable, str(path),
                 "--bin", folder, *(["--long"] if options.is_long else []), *arguments)
 
 
