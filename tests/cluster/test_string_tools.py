@@ -26,8 +26,7 @@ needs_redis = unittest.skipUnless(shutil.which("redis-server"), "redis-server is
 
 
 def setUpModule():
-    # The freed memory that ASan retains counts toward memory-limit.
-    os.environ["ASAN_OPTIONS"] = harness.clean_environment()["ASAN_OPTIONS"] + ":quarantine_size_mb=4"
+    os.environ["ASAN_OPTIONS"] = harness.small_asan_options(4)
 
 
 def bitmap(key):
