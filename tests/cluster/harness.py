@@ -293,6 +293,7 @@ def small_asan_options(quarantine_mib):
 def clean_environment(more=None):
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("KVNODE_", "KVCTL_"))}
     environment.setdefault("ASAN_OPTIONS", "abort_on_error=0:exitcode=99:verify_asan_link_order=0")
+    environment.setdefault("TSAN_OPTIONS", f"suppressions='{TOP}/tests/cluster/tsan_suppressions.txt'")
     if os.environ.get("TEST_IO_THREADS"):
         environment["KVNODE_IO_THREADS"] = os.environ["TEST_IO_THREADS"]
     if ENCRYPTED:
