@@ -159,6 +159,8 @@ bool sim_machine_boot(struct sim *sim, struct sim_node *node)
     (void)sim_disk_turn(&node->disk, sim->now);
     tempt_fate(sim, node);
     enum err err = removal_read(disk, text);
+    /* The process may have died before sim_machine_leave() got that far. */
+    if (err == OK) sim_decay_discard_original(sim, node->number);
     if (err == OK && !machine->joins) {
         (void)has_died(sim, node);
         return false;
@@ -217,6 +219,7 @@ void sim_machine_wipe(struct sim *sim, uint32_t number)
     struct sim_node *node = &sim->nodes[number];
     sim_machine_stop(sim, number);
     sim_note(sim, "n%u gets an empty disk, for good", number + 1);
+    sim_decay_discard_original(sim, number);
     sim_disk_wipe(&node->disk);
     sim_host_wipe(sim, number);
     node->durable = (struct check_durable){0};
